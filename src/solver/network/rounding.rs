@@ -15,6 +15,10 @@ use crate::types::update::{Change, EntryIndex, Update};
 /// rounded sum already. With this value, an assembled penalty of 10¹⁵ times the rest can be subtracted.
 const GIVEN_ERROR: f64 = 4.0 * f64::EPSILON;
 
+/// The error of a given value explains a result only up to this fraction of the last term. After a penalty
+/// of 10¹⁵ is subtracted, that error is about 1, but `2 − 1.25` must still be 0.75.
+const MAX_RESIDUE: f64 = 1.0 / 1024.0;
+
 /// Without tracking, a sum of at most this fraction of the entry before the addition is 0.
 const UNTRACKED_CANCELLATION: f64 = 1024.0 * f64::EPSILON;
 
@@ -41,9 +45,9 @@ pub(crate) struct Resolved<'u> {
     pub errors: NewErrors,
 }
 
-/// The value and the error that an update leaves in each entry that it edits.
+/// The value and the error that an update leaves in each entry that it edits, in row-major order.
 #[derive(Default)]
-pub(crate) struct NewErrors(BTreeMap<(u32, u32), Sum>);
+pub(crate) struct NewErrors(Vec<((u32, u32), Sum)>);
 
 #[derive(Clone, Copy)]
 struct Sum {
@@ -81,24 +85,30 @@ impl RoundingErrors {
         current: impl Fn(EntryIndex) -> Option<f64>,
     ) -> Resolved<'u> {
         let mut update = Cow::Borrowed(update);
-        let mut sums = BTreeMap::new();
+        let edits = indexed.entries();
+        // In this order, consecutive lookups share the nodes of the tree and the rows of `A`.
+        let mut order = Vec::from_iter(edits.iter().map(|edit| key(edit.position)).zip(0_usize..));
+        order.sort_unstable();
 
-        for (index, edit) in indexed.entries().iter().enumerate() {
-            let Some(value) = current(edit.position) else { continue };
-            let position = key(edit.position);
-            let stored = || Sum { value, error: self.entries.get(&position).copied() };
-            let sum = sums.entry(position).or_insert_with(stored);
+        let mut sums = Vec::with_capacity(edits.len());
+        for same_entry in order.chunk_by(|(first, _), (second, _)| first == second) {
+            let (position, first) = same_entry[0];
+            let Some(value) = current(edits[first].position) else { continue };
+            let mut sum = Sum { value, error: self.entries.get(&position).copied() };
 
-            *sum = match edit.change {
-                Change::Set(value) => Sum { value, error: None },
-                Change::Add(added) if self.cancels(*sum, added) => {
-                    if sum.value + added != 0.0 {
-                        update.to_mut().replace_entry_change(index, Change::Set(0.0));
+            for &(_, index) in same_entry {
+                sum = match edits[index].change {
+                    Change::Set(value) => Sum { value, error: None },
+                    Change::Add(added) if self.cancels(sum, added) => {
+                        if sum.value + added != 0.0 {
+                            update.to_mut().replace_entry_change(index, Change::Set(0.0));
+                        }
+                        Sum { value: 0.0, error: None }
                     }
-                    Sum { value: 0.0, error: None }
-                }
-                Change::Add(added) => sum.plus(added),
-            };
+                    Change::Add(added) => sum.plus(added),
+                };
+            }
+            sums.push((position, sum));
         }
         Resolved { update, errors: NewErrors(sums) }
     }
@@ -108,26 +118,34 @@ impl RoundingErrors {
         if self.is_untracked {
             return value.abs() <= UNTRACKED_CANCELLATION * before.value.abs();
         }
-        let is_residue =
-            |EntryError { lost, initial }| (value + lost).abs() <= lost.abs() + initial;
+        let is_residue = |EntryError { lost, initial }| {
+            (value + lost).abs() <= lost.abs() + initial.min(MAX_RESIDUE * added.abs())
+        };
         value == 0.0 || error.is_some_and(is_residue)
     }
 
     /// Records an accepted update, which has amounted to the `applied` edits.
     pub(crate) fn commit(&mut self, applied: &Update, NewErrors(sums): NewErrors) {
         if !self.entries.is_empty() {
-            for edit in applied.entries().iter() {
-                self.entries.remove(&key(edit.position));
+            // The other edits are assignments, or come from the edges and nodes of a network.
+            for position in applied.entries().iter().map(|edit| key(edit.position)) {
+                if sums.binary_search_by_key(&position, |(summed, _)| *summed).is_err() {
+                    self.entries.remove(&position);
+                }
             }
         }
-        let errors = sums.into_iter().filter_map(|(position, sum)| Some((position, sum.error?)));
-        self.entries.extend(errors);
+        for (position, sum) in sums {
+            match sum.error {
+                Some(error) => self.entries.insert(position, error),
+                None => self.entries.remove(&position),
+            };
+        }
     }
 
     /// Returns the number of entries that have one of the `new` errors, but none so far.
     pub(crate) fn count_added(&self, NewErrors(new): &NewErrors) -> usize {
-        let is_added = |(position, sum): &(_, &Sum)| {
-            sum.error.is_some() && !self.entries.contains_key(*position)
+        let is_added = |(position, sum): &&(_, Sum)| {
+            sum.error.is_some() && !self.entries.contains_key(position)
         };
         new.iter().filter(is_added).count()
     }
@@ -148,7 +166,11 @@ impl Sum {
         let (value, rounding) = two_sum(self.value, added);
         let given = EntryError { lost: 0.0, initial: GIVEN_ERROR * self.value.abs() };
         let earlier = self.error.unwrap_or(given);
-        Self { value, error: Some(EntryError { lost: earlier.lost + rounding, ..earlier }) }
+        // Subtracting the very value that was given takes its error along, as in `1e16 + 8 − 1e16`.
+        let removes_given =
+            GIVEN_ERROR * added.abs() == earlier.initial && value.abs() < added.abs();
+        let initial = if removes_given { GIVEN_ERROR * value.abs() } else { earlier.initial };
+        Self { value, error: Some(EntryError { lost: earlier.lost + rounding, initial }) }
     }
 }
 

@@ -66,6 +66,14 @@ fn removing_a_penalty_leaves_the_rest() {
 }
 
 #[test]
+fn penalty_that_was_given_does_not_absorb_other_terms() {
+    assert_eq!(entry_after(1e15 + 2.0, &[-1e15, -1.25]), 0.75);
+    assert_eq!(entry_after(1e13 + 2.0, &[-1e13, -1.992_187_5]), 0.007_812_5);
+    assert_eq!(entry_after(0.0, &[1e15, 0.5, -1e15]), 0.5);
+    assert_eq!(entry_after(1e16, &[8.0, -1e16]), 8.0);
+}
+
+#[test]
 fn assignment_discards_the_errors_of_earlier_additions() {
     let (a, b) = system(1e20).into_parts();
     let mut solver = Solver::new(a, b, Options::default()).unwrap();
