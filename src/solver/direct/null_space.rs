@@ -73,8 +73,9 @@ pub(crate) fn find_null_vectors(
     pair_null_vectors(z, w, &col_scales)
 }
 
-/// Singular values up to this threshold count as zero.
-const ZERO_SINGULAR_VALUE: f64 = 1e-13;
+/// Singular values up to this threshold count as zero. Any larger one has a gap to an exact 0, so that
+/// one nearly singular block cannot hide an exactly singular one.
+const ZERO_SINGULAR_VALUE: f64 = MIN_RANK_GAP * f64::EPSILON;
 /// Singular values up to this threshold count as zero if a rounding-level perturbation of the
 /// entries makes their singular vector an exact null vector. This happens next to large entries.
 const SMALL_SINGULAR_VALUE: f64 = 1e-3;

@@ -445,6 +445,7 @@ impl Driver {
         self.system.memory_bytes()
             + self.backlog.memory_bytes()
             + self.hidden_iterate.as_deref().map_or(0, size_of_val) as u64
+            + self.knowledge.memory_bytes()
             + self.push.memory_bytes()
             + self.direct.memory_bytes()
             + self.iterative.memory_bytes()

@@ -209,6 +209,7 @@ impl LiveEntrySolver<'_> {
             return Some(EntryOutcome::OverBudget);
         }
         let entry = result.entry;
+        let x_error = if self.quotient.is_some() { 0.0 } else { self.estimate_error_of_x()? };
 
         let mut z = vec![0.0; self.driver.order()];
         z[entry] = 1.0;
@@ -219,11 +220,11 @@ impl LiveEntrySolver<'_> {
         result.touched_entries += predicted;
 
         let system = &*self.driver.current();
-        // Without a proof, the magnitude of `x` stands in for its error.
+        // Without a proof, `x` itself is too small a stand-in for its error where a weak link hides a value.
         let quotient = self.quotient;
         let error_bound = |row: usize| match quotient.zip(system.scaling()) {
             Some((quotient, scaling)) => mul_up(quotient, scaling.v()[row]),
-            None => system.x()[row].abs(),
+            None => system.x()[row].abs().max(x_error),
         };
         let found = correct_entry(
             LiveSource::new(system),
@@ -244,6 +245,11 @@ impl LiveEntrySolver<'_> {
             );
         }
         Some(EntryOutcome::PrecisionLimit)
+    }
+
+    fn estimate_error_of_x(&mut self) -> Option<f64> {
+        let bound = self.driver.error_bound().absolute;
+        if bound.is_finite() { Some(bound) } else { self.driver.error_from_updated_factor() }
     }
 }
 

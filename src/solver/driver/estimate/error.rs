@@ -112,7 +112,7 @@ impl Driver {
     }
 
     /// Returns the largest error that the residual can hide, according to `probe`.
-    fn possible_error(&mut self, probe: Probe) -> f64 {
+    pub(super) fn possible_error(&mut self, probe: Probe) -> f64 {
         self.system.merged();
         self.system.measure();
         let with_noise = |(row, r): (usize, &f64)| r.abs() + self.system.noise(row);
@@ -127,6 +127,16 @@ impl Driver {
         }
         let probe = self.knowledge.probe?;
         Some(self.error_from_norm()?.max(self.possible_error(probe)))
+    }
+
+    /// Estimates the error of any `x` by one solve for its residual, if the factor can follow the changes of `A`.
+    pub(crate) fn error_from_updated_factor(&mut self) -> Option<f64> {
+        self.updated_factor()?;
+        self.system.merged();
+        self.system.measure();
+        let mut error = self.system.r().to_vec();
+        self.direct.current_factor()?.solve(error.as_chunks_mut::<1>().0, Orientation::Normal);
+        Some(kernel::max_abs(&error))
     }
 
     /// Estimates the error from the residual and what is known of `‖A⁻¹‖`.

@@ -25,6 +25,8 @@ pub(in crate::driver) struct Knowledge {
     pub(super) accuracy: Option<Accuracy>,
     /// The probe of the current `A`, once an estimate has needed it.
     pub(super) probe: Option<Probe>,
+    /// The solution of a live system's last positive probe. It usually serves the next `A` too.
+    pub(super) positive_solution: Option<Vec<f64>>,
     /// Whether a factorization has found the current `A` to be singular.
     pub(super) is_singular: bool,
 }
@@ -82,6 +84,10 @@ impl Knowledge {
     pub(crate) fn matrix_changed(&mut self) {
         self.probe = None;
         self.is_singular = false;
+    }
+
+    pub(crate) fn memory_bytes(&self) -> u64 {
+        self.positive_solution.as_deref().map_or(0, size_of_val) as u64
     }
 
     pub(crate) fn record_singular_factor(&mut self) {

@@ -3,7 +3,7 @@
 //! An iteration reveals only the directions that `b` excites. Behind a weak link, or in a block that is
 //! nearly singular, a residual below the tolerance can hide an error of any size. No estimate from
 //! iterations is therefore reported without a solve for a right-hand side that excites all directions.
-//! Its result holds until `A` changes.
+//! Its result holds until `A` changes. After that, one pass can often show that a positive probe still holds.
 //!
 //! `D` is the diagonal matrix of the 1-norms of the rows, so nothing here depends on their scales.
 
@@ -18,7 +18,7 @@ use crate::types::options::{MethodName, Options};
 const POSITIVE_RESIDUAL: f64 = 0.5;
 
 /// The largest 2-norm of the scaled residual that a random probe may leave. The probe has a component of
-/// about 1 in each direction. One that is below this value is missed, about once in 5,000 cases.
+/// about 1 in each direction. A direction whose component is below this value is missed.
 const RANDOM_RESIDUAL: f64 = 1e-4;
 
 /// The factor by which a random probe may excite a direction less than a residual of norm 1 does.
@@ -81,15 +81,38 @@ impl Driver {
 
         if may_be_m_matrix && let Some(signs) = signs_of_balance_equations(rows) {
             let c = Vec::from_iter(norms.iter().zip(signs).map(|(norm, sign)| norm * sign));
-            let y = self.solve_probe(&c, &norms, kernel::max_abs, POSITIVE_RESIDUAL)?;
+            let y = match self.take_valid_solution(&c) {
+                Some(y) => y,
+                None => self.solve_probe(&c, &norms, kernel::max_abs, POSITIVE_RESIDUAL)?,
+            };
             // A Z-matrix is an M-matrix if it maps a positive vector to a positive one.
             if y.iter().all(|y| *y > 0.0) {
-                return Some(Probe::Positive(kernel::max_abs(&y)));
+                let probe = Probe::Positive(kernel::max_abs(&y));
+                self.knowledge.positive_solution = self.is_live().then_some(y);
+                return Some(probe);
             }
         }
 
         let y = self.solve_probe(&random_probe(&norms), &norms, kernel::norm2, RANDOM_RESIDUAL)?;
         Some(Probe::Random(kernel::max_abs(&y)))
+    }
+
+    /// Returns the solution of the last positive probe, if it bounds that of `A y = c` for the current `A`.
+    ///
+    /// It does if `A y` is nowhere much smaller than `c`. It may be far larger: grounding a weak part shrinks
+    /// the true solution by orders of magnitude. So it must also still give a tight estimate.
+    fn take_valid_solution(&mut self, c: &[f64]) -> Option<Vec<f64>> {
+        let y = self.knowledge.positive_solution.take().filter(|y| y.len() == c.len())?;
+        let rows = self.system.rows();
+        let is_covered = |(row, c): (usize, &f64)| {
+            let product: f64 = rows.entries(row).map(|(col, value)| value * y[col as usize]).sum();
+            product / c >= 1.0 - POSITIVE_RESIDUAL
+        };
+        if !c.iter().enumerate().all(is_covered) {
+            return None;
+        }
+        let possible = self.possible_error(Probe::Positive(kernel::max_abs(&y)));
+        self.estimated(Some(possible)).is_tight().then_some(y)
     }
 
     /// Solves `A y = c`, until the `measure` of the residual, scaled by `row_norms`, is at most `limit`.

@@ -144,3 +144,45 @@ fn bound_of_a_live_system_covers_a_part_that_an_update_hides() {
     }
     assert!(bounded >= 12, "only {bounded} of 24 solutions have a bound");
 }
+
+#[test]
+fn bound_follows_a_link_that_updates_weaken_and_restore() {
+    let mut rng = ChaCha8Rng::seed_from_u64(3);
+    let mut bounded = 0;
+    for _ in 0..8 {
+        let before = system(&expander(&mut rng), &Hidden::WeakGround.entries(2, 1.0), 2);
+        let mut solver = Solver::open(before, None, None, options(), Mode::Live).unwrap();
+        assert!(check(&mut solver, |_| 1.0, "before the updates"));
+
+        // The path has the potential `b / gap`, so halving both changes nothing, and doubling `b` doubles it.
+        let weak = random_gap(&mut rng);
+        for (gap, potential) in [(0.5, 1.0), (weak, 2.0), (weak / 2.0, 4.0), (1.0, 1.0)] {
+            let mut update = Update::new();
+            update.set_entry(VISIBLE, VISIBLE, 1.0 + gap).set_b(VISIBLE, gap * potential);
+            solver.apply(&update).unwrap();
+            let expected = |row: usize| if row < VISIBLE { 1.0 } else { potential };
+            bounded += usize::from(check(&mut solver, expected, &format!("the gap {gap:e}")));
+        }
+        assert!(solver.error_bound().absolute < 1e-3, "{}", solver.error_bound());
+    }
+    assert!(bounded >= 16, "only {bounded} of 32 solutions have a bound");
+}
+
+#[test]
+fn nearly_singular_block_does_not_hide_a_singular_one() {
+    let singular = [[1.125, 0.25, -0.875], [0.25, 0.75, 0.5], [-0.875, 0.5, 1.375]];
+    let mut solved = 0;
+    for gap in (30..48).map(|exponent| 0.5_f64.powi(exponent)) {
+        let mut entries = vec![(3, 3, 2.0 + gap), (3, 4, -2.0), (4, 3, -2.0), (4, 4, 2.0)];
+        entries.extend((0..9).map(|index| (index / 3, index % 3, singular[index / 3][index % 3])));
+        let b = vec![0.875, -0.5, -1.375, gap, 0.0];
+        let mut solver =
+            Solver::new(Matrix::from_triplets(5, entries), b, Options::default()).unwrap();
+        // Where the rank is ambiguous, an error is right too.
+        if solver.x().is_ok() {
+            assert!(!solver.accuracy().unwrap().undetermined.is_empty(), "the gap {gap:e}");
+            solved += 1;
+        }
+    }
+    assert!(solved >= 6, "only {solved} of 18 systems were solved");
+}
