@@ -83,8 +83,76 @@ def test_duplicates_of_a_coordinate_tensor_are_summed_and_differentiated(system)
 
     data, b = leaves(system.data, system.b)
     assert gradcheck(solve, (data, b))
-    with pytest.warns(weir.WeirWarning, match="second derivatives"):
-        torch.autograd.grad(solve(data, b).abs().sum(), data, create_graph=True)
+
+
+ROWS = torch.tensor([0, 0, 1])
+COLUMNS = torch.tensor([0, 1, 1])
+VALUES = np.array([2.0, 1.0, 4.0])
+B = np.array([4.0, 7.0])
+
+
+def as_dense(data):
+    return torch.zeros(2, 2, dtype=data.dtype).index_put((ROWS, COLUMNS), data)
+
+
+def as_coo(data):
+    return torch.sparse_coo_tensor(torch.stack([ROWS, COLUMNS]), data, (2, 2))
+
+
+CONSTRUCTORS = {
+    "coo": as_coo,
+    "csr": lambda data: torch.sparse_csr_tensor(torch.tensor([0, 2, 3]), COLUMNS, data, (2, 2)),
+    "coo_to_csr": lambda data: as_coo(data).to_sparse_csr(),
+    "sum": lambda data: as_coo(data / 4) + as_coo(3 * data / 4),
+    "dense_to_coo": lambda data: as_dense(data).to_sparse(),
+    "dense_to_csr": lambda data: as_dense(data).to_sparse_csr(),
+}
+
+
+def nested_derivative(constructor, solve, arguments):
+    """Differentiate with respect to each of `arguments` in turn. The penalty keeps every gradient in the graph."""
+    inputs = leaves(VALUES, B)
+    data, b = inputs
+    value = solve(constructor(data), b).pow(4).sum() + data.pow(4).sum() * b.pow(4).sum()
+    for argument in arguments:
+        (gradient,) = torch.autograd.grad(value, inputs[argument], create_graph=True)
+        value = gradient.square().sum()
+    return gradient
+
+
+@pytest.mark.filterwarnings("error::weir.WeirWarning")
+@pytest.mark.parametrize("name", CONSTRUCTORS)
+@pytest.mark.parametrize("arguments", [(0,), (1, 0), (1, 1), (0, 0), (0, 1), (1, 0, 0), (0, 0, 0)], ids=str)
+def test_higher_derivative_through_a_sparse_tensor_is_right_or_raises(name, arguments):
+    expected = nested_derivative(as_dense, torch.linalg.solve, arguments)
+    try:
+        found = nested_derivative(CONSTRUCTORS[name], weir.torch.spsolve, arguments)
+    except NotImplementedError:
+        assert 0 in arguments[:-1], "only a gradient with respect to A can be detached"
+    else:
+        assert_close(found, expected)
+
+
+def test_second_derivative_that_pytorch_supports_is_computed():
+    found = nested_derivative(CONSTRUCTORS["dense_to_coo"], weir.torch.spsolve, (0, 0))
+    assert_close(found, nested_derivative(as_dense, torch.linalg.solve, (0, 0)))
+
+
+def test_penalty_on_the_gradient_of_a_csr_leaf_raises():
+    A = as_dense(torch.tensor(VALUES)).to_sparse_csr().requires_grad_()
+    loss = weir.torch.spsolve(A, B).square().sum()
+    (gradient,) = torch.autograd.grad(loss, A, create_graph=True)
+    with pytest.raises(NotImplementedError):
+        (loss + gradient.values().square().sum()).backward()
+
+
+def test_functional_gradient_of_a_coordinate_tensor_has_no_derivative():
+    data = torch.tensor(VALUES)
+    gradient = torch.func.grad(lambda data: weir.torch.spsolve(as_coo(data), B).square().sum())
+    expected = torch.func.grad(lambda data: torch.linalg.solve(as_dense(data), torch.tensor(B)).square().sum())
+    assert_close(gradient(data), expected(data))
+    with pytest.raises(NotImplementedError):
+        torch.func.grad(lambda data: gradient(data).sum())(data)
 
 
 @pytest.mark.parametrize("is_single", [False, True])

@@ -15,7 +15,7 @@ import numpy as np
 import torch
 
 from weir._arrays import Array, DenseLike
-from weir._errors import InvalidSystem, warn
+from weir._errors import InvalidSystem
 from weir._factorization.batch import Matrices, check_pattern, check_shapes
 
 __all__ = ["logdet", "spsolve"]
@@ -26,6 +26,8 @@ SparseLike: TypeAlias = "torch.Tensor | tuple[TensorLike, TensorLike, TensorLike
 
 PRODUCTS_PER_BLOCK = 1 << 16
 """Derivatives multiply each value of `A` with each right-hand side. Blocks of this many products stay in the cache."""
+GUARDED = "weir.guarded"
+"""The key that marks a node of the graph, so that it gets only one hook."""
 
 
 def spsolve(A: SparseLike, b: TensorLike) -> torch.Tensor:
@@ -53,6 +55,8 @@ def spsolve(A: SparseLike, b: TensorLike) -> torch.Tensor:
         If `A` is singular to working precision.
     InvalidSystem
         If a shape or an index is wrong, or a tensor is not on the CPU.
+    NotImplementedError
+        In a backward pass, if it needs a second derivative of a sparse tensor that PyTorch lacks.
 
     Examples
     --------
@@ -146,8 +150,7 @@ def _as_matrix(A: SparseLike) -> tuple[torch.Tensor, _Pattern]:
     is_csr = A.layout == torch.sparse_csr
     A = A if is_csr else A.to_sparse_coo().coalesce()
     data = A.values()
-    if data.requires_grad:
-        data.register_hook(_warn_of_second_derivatives)
+    _guard_second_derivatives(data.grad_fn)
 
     if is_csr:
         return data, _Pattern(data, A.col_indices(), A.crow_indices())
@@ -155,12 +158,35 @@ def _as_matrix(A: SparseLike) -> tuple[torch.Tensor, _Pattern]:
     return data, _Pattern(data, cols, np.searchsorted(rows, np.arange(len(A) + 1)))
 
 
-def _warn_of_second_derivatives(_grad: torch.Tensor) -> None:
-    if torch.is_grad_enabled():
-        warn(
-            "if you differentiate this gradient again, pass A as (data, indices, indptr); "
-            "PyTorch silently omits second derivatives with respect to the values of a sparse tensor"
-        )
+def _guard_second_derivatives(node: Any) -> None:
+    """Make it an error to differentiate a gradient that this `node` of the graph, or a sparse one before it, detaches.
+
+    The backward passes of some sparse operations, such as ``torch.sparse_coo_tensor``, return a constant even with
+    ``create_graph=True``, so a second derivative would silently lack their terms. Those operations are in the caller's
+    part of the graph, which the hook follows for as long as the gradient is sparse.
+    """
+    if node is None or GUARDED in node.metadata:
+        return
+    node.metadata[GUARDED] = True
+    earlier_nodes = [earlier for earlier, _ in node.next_functions]
+
+    def guard(input_grads: tuple[Any, ...], output_grads: tuple[Any, ...]) -> tuple[Any, ...] | None:
+        sources = [grad for grad in output_grads if grad is not None and grad.requires_grad]
+        if not (sources and torch.is_grad_enabled()):
+            return None
+
+        # A gradient in CSR layout is detached already, and PyTorch would fail obscurely on the way back to its guard.
+        is_csr = sources[0].layout == torch.sparse_csr
+        guarded = []
+        for grad, earlier in zip(input_grads, earlier_nodes):
+            if grad is not None and grad.layout != torch.strided:
+                _guard_second_derivatives(earlier)
+                _guard_second_derivatives(grad.grad_fn)  # A third derivative passes through it.
+            is_detached = grad is not None and (is_csr or not grad.requires_grad)
+            guarded.append(_Detached.apply(grad, *sources) if is_detached else grad)
+        return tuple(guarded)
+
+    node.register_hook(guard)
 
 
 def _as_tensor(values: TensorLike, name: str) -> torch.Tensor:
@@ -196,6 +222,28 @@ class _ToNumPy(torch.autograd.Function):
     @staticmethod
     def vmap(info: Any, in_dims: tuple[int | None, ...], tensor: Any) -> Any:
         raise InvalidSystem("the matrices of a batch must have one pattern", "invalid_system")
+
+
+class _Detached(torch.autograd.Function):
+    """Copies a gradient that depends on `sources` in a way that PyTorch cannot differentiate."""
+
+    generate_vmap_rule = True
+
+    @staticmethod
+    def forward(grad: Any, *sources: Any) -> Any:
+        return grad.clone()
+
+    @staticmethod
+    def setup_context(ctx: Any, inputs: tuple[Any, ...], output: Any) -> None:
+        pass
+
+    @staticmethod
+    def backward(ctx: Any, *_: Any) -> Any:
+        raise NotImplementedError(
+            "PyTorch cannot differentiate the gradient of this sparse tensor; pass A as (data, indices, indptr)"
+        )
+
+    jvp = backward
 
 
 def _batch_first(tensor: Any, axis: int | None, ndim: int) -> Any:
