@@ -159,6 +159,31 @@ def test_island_beyond_the_limits_of_its_generators_is_a_violation(
     assert grid.what_if([]).base_violations == len(violated)
 
 
+@pytest.mark.parametrize("load", [40.0, 100.0])
+def test_slack_generator_beyond_its_limits_is_a_violation_once_it_runs_an_island(
+    pp: Any, backend: Backend, feeder: Any, load: float
+) -> None:
+    feeder.load["p_mw"] = load
+    feeder.gen.loc[1, "slack"] = True
+    grid = open_grid(backend, feeder)
+    assert grid.what_if([]).base_violations == 0
+
+    def violations(case: Any) -> dict[str, Any]:
+        island = grid.to_pandapower(case)
+        pp.rundcpp(island, numba=False)
+        power = island.res_gen.p_mw[1]
+        return {"gen 1": pytest.approx(power)} if power > 80 else {}
+
+    cases = ["line 0", "line 1", "ext_grid 0", weir.Case().set_edge("line 0", weight=0)]
+    for case, result in [*zip(cases, grid.what_if(cases)), *zip(cases[:2], grid.what_if())]:
+        assert {name: output.value for name, output in result.outputs.items()} == violations(case), case
+    assert grid.what_if().with_violations == (2 if load > 80 else 0)
+    assert_allclose(grid.worst_loadings().island_excess_mw, np.maximum([load - 85, load - 80], 0))
+
+    grid.set_edge("line 1", weight=0)
+    assert grid.outputs[:]["gen 1"].state == ("violated" if load > 80 else "within")
+
+
 def test_cases_are_compared_with_an_island_that_is_beyond_its_limits_already(feeder: Any) -> None:
     grid = weir.from_pandapower(feeder).outage("line 0", slack="distributed")
     cases = [weir.Case(), weir.Case().add("bus 1", -5), weir.Case().restore("line 0"), "line 1"]

@@ -44,7 +44,7 @@ class DeviceMethods:
             What replaces the power that each remaining island has lost: its slack buses (the default), its generators
             and external grids in proportion to their ``slack_weight``, or the devices in a dict in proportion to its
             values. Unless it is ``"single"``, an island without a slack keeps running if it has a load and a ``gen``
-            with a share. A device that must then leave its ``min_p_mw`` to ``max_p_mw`` is a violation.
+            with a share. The limits ``min_p_mw`` and ``max_p_mw`` are checked only in an island that generators run.
         all_circuits : bool, optional
             Whether a branch with ``parallel > 1`` loses all of its circuits. By default it loses one.
         """

@@ -11,7 +11,7 @@ from typing import Any, Literal, SupportsIndex, TypeAlias
 
 import numpy as np
 
-from weir._arrays import Vector
+from weir._arrays import Array, Vector
 from weir._errors import InvalidOption, InvalidSystem, UnknownName, warn
 from weir._grid.columns import (
     POWER_SIGNS,
@@ -91,6 +91,15 @@ class Devices:
             hint = 'set it, as in net.gen["slack_weight"] = net.gen.max_p_mw, or pass slack={generator: weight}'
             raise InvalidOption("slack: no generator has a slack_weight", "invalid_request", hint)
         return np.asarray(injections.slack_weight)
+
+    @cached_property
+    def can_balance_island(self) -> Array:
+        """For each injection, whether it is a ``gen`` with ``slack=True`` beside an external grid.
+
+        In a net without external grids, such a generator stands for the rest of the system instead.
+        """
+        is_generator = np.array([device.startswith("gen ") for device in self.injections.device], bool)
+        return np.asarray(is_generator & np.isfinite(self.injections.angle) & bool(len(self.net.ext_grid)))
 
     @cached_property
     def rows(self) -> dict[str, tuple[str, list[int]]]:

@@ -193,7 +193,7 @@ class Grid(DeviceMethods, Live):
 
     def _outputs(self, ids: list[EdgeId] | None) -> OutputValues:
         selection = Selection(self._topology.state.devices, ids or [])
-        lists_islands = ids is None and self._topology.supply.is_reference.any()
+        lists_islands = ids is None and self._topology.supply.is_island_slack.any()
         if not (selection.devices or lists_islands):
             return self._network.outputs(ids)
 

@@ -1,4 +1,4 @@
-"""The power limits of the generators that keep an island running after it has lost its slacks.
+"""The power limits of the generators that keep an island running.
 
 Their power follows from the balance of the island, so the solver neither computes nor checks it.
 """
@@ -42,7 +42,7 @@ class IslandPowers:
         supply = topology.supply
         injections = topology.state.devices.injections
 
-        has_share = supply.is_reference.copy()
+        has_share = supply.is_island_slack.copy()
         for redispatch in topology.state.redispatches:
             has_share |= redispatch.weights > 0
         is_limited = np.isfinite(injections.limits).any(0)
@@ -66,12 +66,12 @@ class IslandPowers:
 
 
 def _balanced_power(topology: Topology, p: Vector) -> Vector:
-    """Return the MW of each injection. The reference of an island also supplies what the shares leave over."""
+    """Return the MW of each injection. The slack of an island also supplies what the shares leave over."""
     supply = topology.supply
     power = topology.power_for(p)
     surplus = sum_by(supply.area, supply.at_buses(power), len(supply.area))
-    buses = topology.state.devices.injections.bus[supply.is_reference]
-    power[supply.is_reference] -= surplus[supply.area[buses]]
+    buses = topology.state.devices.injections.bus[supply.is_island_slack]
+    power[supply.is_island_slack] -= surplus[supply.area[buses]]
     return power
 
 

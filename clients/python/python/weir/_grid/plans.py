@@ -73,7 +73,7 @@ class Planner:
         if base.has_side_effects:
             bridges = base.supply.bridges
             splits_island = bridges.is_bridge & base.supply.is_islanded[self._devices.edges.ends[0]]
-            is_simple &= ~bridges.has_link & ~splits_island
+            is_simple &= ~(bridges.has_link | bridges.has_slack | splits_island)
         self.is_simple: list[bool] = is_simple.tolist()
         """For each edge, whether its outage with a single slack changes only its weight, to 0."""
 

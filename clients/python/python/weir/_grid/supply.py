@@ -97,9 +97,17 @@ class Supply:
         return [np.flatnonzero(self.area == area) for area in self.area[buses]]
 
     @cached_property
+    def is_island_slack(self) -> Array:
+        """For each injection, whether it is a generator that balances an island as its only slack."""
+        devices = self.state.devices
+        areas = self.area[devices.injections.bus]
+        is_only_slack = self.is_slack & (np.bincount(areas, self.is_slack)[areas] == 1)
+        return np.asarray(self.is_reference | (is_only_slack & devices.can_balance_island))
+
+    @cached_property
     def is_islanded(self) -> Array:
-        """For each bus, whether its area keeps running only because a generator has replaced its slacks."""
-        return np.isin(self.area, self.area[self.state.devices.injections.bus[self.is_reference]])
+        """For each bus, whether its area has such a slack."""
+        return np.isin(self.area, self.area[self.state.devices.injections.bus[self.is_island_slack]])
 
     def areas(self, edges: Array) -> Array:
         """Return for each bus the first one to which the selected `edges` and the couplers connect it."""

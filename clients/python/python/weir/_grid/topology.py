@@ -124,10 +124,11 @@ class Topology:
 
     @property
     def has_side_effects(self) -> bool:
-        """Whether switching an edge can change injections or slacks."""
+        """Whether switching an edge can change injections or slacks, or leave an island to a generator."""
         state = self.state
         has_link = state.injections[state.devices.injections.is_link].any()
-        return bool(state.redispatches or state.references.any() or has_link)
+        has_island_generator = (state.references | state.devices.can_balance_island).any()
+        return bool(state.redispatches or has_island_generator or has_link)
 
     def power_for(self, p: Vector) -> Vector:
         """Return `power` for other setpoints `p`, with one column per step."""
