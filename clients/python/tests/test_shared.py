@@ -325,6 +325,22 @@ def test_sessions_are_listed_across_pages(remote: weir.server.Server, monkeypatc
     assert remote.open(sessions[1].internal_id).session_id == "grid-1"
 
 
+def test_incomplete_list_of_sessions_is_retried_and_then_fails(remote: weir.server.Server) -> None:
+    system = remote.live(A, b, name="grid")
+    assert len(system.x) == 3
+    complete = remote.request_json("GET", "sessions")
+    incomplete = {"sessions": [], "unreachable_nodes": ["node-2"]}
+
+    with mock.patch.object(weir.server.Server, "request_json", side_effect=[incomplete, complete]):
+        assert [session.session_id for session in remote.sessions()] == ["grid"]
+
+    impatient = weir.connect(remote.url, retry_timeout=0)
+    with mock.patch.object(weir.server.Server, "request_json", return_value=incomplete):
+        with pytest.raises(weir.errors.ServerError) as caught:
+            impatient.sessions()
+    assert caught.value.reason == "incomplete_list"
+
+
 WRITER = """
     from helpers import ChangingGrid
     grid = server.open("grid")

@@ -10,7 +10,7 @@ from functools import partial
 from urllib.parse import quote
 
 from weir._arrays import CompressedMatrix, Vector, check_structure
-from weir._errors import PermissionDenied, SessionGone, SessionNotFound, ended_error, warn
+from weir._errors import PermissionDenied, ServerBusy, SessionGone, SessionNotFound, ended_error
 from weir._live.outputs import Document
 from weir._remote.backend import RemoteLive
 from weir._remote.client import Client
@@ -156,17 +156,21 @@ def list_sessions(server: Client) -> list[SessionInfo]:
     # A session that ends meanwhile can be on two pages.
     statuses: dict[str, ListedSession] = {}
     after = ""
-    is_incomplete = False
     while True:
-        page: SessionPage = server.retry(partial(server.request_json, "GET", f"sessions?limit={PAGE_SIZE}{after}"))
+        page = server.retry(partial(_complete_page, server, after))
         statuses |= {status["internal_id"]: status for status in page["sessions"]}
-        is_incomplete |= "unreachable_nodes" in page or "store_unavailable" in page
         if "next" not in page:
             break
         after = f"&after={quote(page['next'])}"
-    if is_incomplete:
-        warn("the list of sessions may be incomplete, because a node or the store did not respond")
     return [_parse_info(status) for status in statuses.values()]
+
+
+def _complete_page(server: Client, after: str) -> SessionPage:
+    page: SessionPage = server.request_json("GET", f"sessions?limit={PAGE_SIZE}{after}")
+    if "unreachable_nodes" in page or "store_unavailable" in page:
+        detail = "the sessions cannot be listed, because a node or the store does not respond"
+        raise ServerBusy(detail, "incomplete_list", "retry later; GET /api/v1/sessions lists those that are reachable")
+    return page
 
 
 def _parse_info(status: ListedSession) -> SessionInfo:

@@ -222,10 +222,10 @@ class Server(Client):
     def sessions(self) -> list[SessionInfo]:
         """List the sessions of the caller's tenant on all nodes, ordered by name, with ended ones last.
 
-        Warns
-        -----
-        WeirWarning
-            If the list may be incomplete, because a node or the store did not respond.
+        Raises
+        ------
+        ServerError
+            If a node or the store does not respond within the retry timeout, so that the list would be incomplete.
         """
         return list_sessions(self)
 
