@@ -323,7 +323,11 @@ export interface Live {
   readSystem(options?: Abortable): Promise<{ A: CsrMatrix; b: Float64Array }>;
   /** Returns the current labels, edges, `b`, ground and outputs, as far as the system has them. Unknowns are indices. */
   readNetwork(options?: Abortable): Promise<Partial<Network>>;
-  /** Returns the named outputs, or all: first the edges. They include all earlier updates of this object. */
+  /**
+   * Returns the named outputs, or all: first the edges. They include all earlier updates of this object. In a network
+   * of edges, those that depend on an unbalanced island are `undetermined`.
+   * @throws {SolveError} if the current system has no solution for any other reason.
+   */
   outputs(options?: Abortable & { names?: readonly string[] }): Promise<Outputs>;
   /**
    * Yields the result of each case in order, without changing the system. `each_edge` is the outage of each edge in

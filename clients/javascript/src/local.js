@@ -7,6 +7,7 @@ import { latest } from './latest.js';
 import {
   Labels,
   awaitable,
+  checkUsableDespite,
   decodeCase,
   decodeNetwork,
   decodeOutputs,
@@ -239,8 +240,13 @@ class LocalLive extends Editable {
 
   async outputs(options) {
     const { names, signal } = toOutputQuery(options);
-    const reply = this.#runAndQuery({ type: 'outputs', selection: encodeSelection(names) }, signal);
-    return decodeOutputs(await abortable(reply, signal));
+    const reading = this.#inOrder(async opened => {
+      const error = await this.#run(opened, signal);
+      const reply = this.#call(opened, { type: 'outputs', selection: encodeSelection(names) });
+      if (error) checkUsableDespite(toError(error), reply.outputs);
+      return decodeOutputs(reply);
+    });
+    return abortable(reading, signal);
   }
 
   async sensitivities(...given) {

@@ -270,6 +270,15 @@ export const decodeOutputs = ({ system_version, outputs }) => ({
 });
 
 /**
+ * Throws the solver's `error`, unless it is about unbalanced islands of a network. The rest of such a network is solved
+ * separately, so each of its `outputs` has an error bound, or is undetermined.
+ */
+export function checkUsableDespite(error, outputs) {
+  const hasUnbounded = outputs.some(({ value, error_bound_kind }) => value != null && error_bound_kind === 'none');
+  if (error.code !== 'singular' || hasUnbounded) throw error;
+}
+
+/**
  * `started` is the first line of the response. `error` is set if the case could not be evaluated.
  * @returns {api.CaseResult}
  */

@@ -135,6 +135,15 @@ for (const [name, backend] of [
     assert.equal((await grid.read()).version, 0);
   });
 
+  test(`${name}: the outputs of an inconsistent matrix fail until it is solvable`, async () => {
+    const live = await backend.live(A, b, { outputs: [{ name: 'sum', indices: [0, 1], values: [1, 1] }] });
+    await live.set({ row: 1, col: 1 }, 0.25);
+    await rejects(live.outputs(), weir.SolveError, 'singular');
+    await live.set({ row: 1, col: 1 }, 3);
+    assertClose(valuesOf((await live.outputs()).outputs), [2]);
+    await live.close();
+  });
+
   testGrid('screening counts the violations and unchecked limits that exist without any case', async grid => {
     const counts = async () =>
       (await grid.whatIf([{}])).map(result => [result.violations, result.baseViolations, result.baseUndetermined]);

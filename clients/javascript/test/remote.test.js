@@ -454,3 +454,29 @@ test('labels and alerts catch up with the changes during a disconnection', async
   await reader.close();
   await writer.close();
 });
+
+test('reads and states fail after missed feed updates, until the system is replaced', async t => {
+  const redis = await during(t, startRedis());
+  const { url } = await during(t, startServer(['--store', redis.url]));
+  const matrix = { rows: 2, cols: 2, format: 'dense', data: { values: A.flat() } };
+  await call(url, 'sessions', {
+    matrix,
+    vector: b,
+    options: { session_id: 'follower', live: true, feeds: ['prices'] },
+  });
+
+  const live = await weir.connect(url).open('follower');
+  const states = live.states();
+  await next(states, solved(1, 1));
+  const loseFeeds = "return redis.call('DEL', unpack(redis.call('KEYS', 'weir:feeds:*')))";
+  execFileSync('redis-cli', ['-u', redis.url, 'EVAL', loseFeeds, '0']);
+
+  await rejects(live.read(), weir.ServerError, 'feed-gap');
+  await rejects(drain(states), weir.ServerError, 'feed-gap');
+  await rejects(next(live.states()), weir.ServerError, 'feed-gap');
+
+  await live.replace(A, [4, 8]);
+  assert.deepEqual([...(await live.read()).x], [2, 2]);
+  await next(live.states(), solved(2, 2));
+  await live.close();
+});

@@ -79,6 +79,38 @@ def test_outputs_are_readable_beside_an_unbalanced_island(grid: weir.Live) -> No
     assert (grid.outputs["tail"].value, grid.outputs["tail"].state) == (None, "undetermined")
 
 
+def test_outputs_of_an_inconsistent_matrix_raise_until_it_is_solvable(backend: Backend) -> None:
+    with backend.live([[1, -1, 0], [-1, 2, 0], [0, 0, 2]], [1, 0, 4]) as system:
+        system.set_outputs([weir.Output("gap", {0: 1, 1: -1}, limit=10)])
+        system.set((1, 1), 1)
+        for read in (lambda: system.x, lambda: system.outputs["gap"], lambda: system.what_if(weir.Case())):
+            with pytest.raises(weir.errors.SolveError) as caught:
+                read()
+            assert caught.value.reason == "singular"
+
+        system.set((1, 1), 2)
+        assert system.outputs["gap"].value == pytest.approx(1)
+
+
+@pytest.mark.parametrize("has_island", [False, True])
+def test_outputs_raise_if_negative_weights_cancel(backend: Backend, has_island: bool) -> None:
+    with backend.network([0, 0, 1], [1, 1, 2], [1, 2, 1], [0, 1, 1], ground=0) as grid:
+        grid.set_edge([1, 2], weight=[-1, 0 if has_island else 1])
+        with pytest.raises(weir.errors.SolveError):
+            grid.outputs[:]
+
+
+def test_outputs_raise_at_the_iteration_limit(backend: Backend) -> None:
+    with backend.live(NONSYMMETRIC, np.zeros(3), method="jacobi", max_iterations=2) as system:
+        system.set_outputs([weir.Output("first", {0: 1})])
+        system.set(0, 1)
+        with pytest.raises(weir.errors.SolveError) as expected:
+            system.x
+        with pytest.raises(weir.errors.SolveError) as caught:
+            system.outputs["first"]
+        assert caught.value.reason == expected.value.reason
+
+
 def test_each_outage_matches_a_solve_from_scratch_and_changes_nothing(grid: weir.Live) -> None:
     before = grid.outputs[:]
     results = grid.what_if("each_edge", report={"outputs": "all"})

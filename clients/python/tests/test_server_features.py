@@ -5,7 +5,6 @@ import json
 import os
 import socket
 import subprocess
-import warnings
 from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any
@@ -70,25 +69,37 @@ def test_rejected_feed_update_is_counted_and_is_not_a_solver_error(server: weir.
             break
 
 
-def test_missed_feed_updates_warn_until_the_system_is_replaced(redis: str) -> None:
+def test_missed_feed_updates_fail_reads_until_the_system_is_replaced(redis: str) -> None:
     process, url = start_server(redis)
     try:
         system = weir.connect(url).live(np.eye(2), b, feeds="prices")
+        grid = weir.connect(url).network([0], [1], 1, b, ground=0, limit=100, feeds="prices")
         np.testing.assert_allclose(system.x, b)
         states = system.states()
+        alerts = grid.watch()
         next(states)
+        next(alerts)
 
         lose_feeds = "return redis.call('DEL', unpack(redis.call('KEYS', 'weir:feeds:*')))"
         subprocess.run(["redis-cli", "-u", redis, "EVAL", lose_feeds, "0"], check=True)
-        for read in (lambda: system.x, lambda: system.entries([0]), lambda: next(states)):
-            with pytest.warns(weir.WeirWarning, match="missed updates"):
+        reads = [
+            lambda: system.x,
+            lambda: system.entries([0]),
+            lambda: list(states),
+            lambda: next(system.states()),
+            lambda: list(alerts),
+            lambda: next(grid.watch()),
+        ]
+        for read in reads:
+            with pytest.raises(weir.errors.ServerError) as caught:
                 read()
+            assert caught.value.reason == "feed_gap"
         assert system.feeds()[0].gaps == 1
 
         system.replace(np.eye(2), 2 * b)
-        with warnings.catch_warnings():
-            warnings.simplefilter("error")
-            np.testing.assert_allclose(system.x, 2 * b)
+        np.testing.assert_allclose(system.x, 2 * b)
+        np.testing.assert_allclose(next(system.states()).x, 2 * b)
+        grid.close()
         system.close()
     finally:
         process.kill()

@@ -51,6 +51,11 @@ export const connectionError = (message, details) =>
     ...details,
   });
 
+export const missedUpdatesError = () =>
+  new ServerError('feed-gap', 'the system has missed updates of a feed, so its solution is unknown', {
+    hint: 'call `replace` with the current A and b, or delete the session and create it again',
+  });
+
 /** @returns {api.WeirError} */
 export function problemError(problem) {
   const { type, category, detail, hint, retry_after_s: seconds } = problem;

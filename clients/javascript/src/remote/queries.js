@@ -1,10 +1,10 @@
 // What-if queries, outputs and watches of a session.
 
 import { encodeCase } from '../edits.js';
-import { ServerError } from '../errors.js';
-import { decodeCase, decodeOutputs, recordAlerts } from '../network.js';
+import { ServerError, SolveError } from '../errors.js';
+import { checkUsableDespite, decodeCase, decodeOutputs, recordAlerts } from '../network.js';
 import { problemError } from './problems.js';
-import { maxWaitMs } from './solution.js';
+import { findFailure, maxWaitMs } from './solution.js';
 import { Subscription } from './subscription.js';
 
 /** @import { Session } from './session.js' */
@@ -16,18 +16,24 @@ function encodeNames(names) {
 }
 
 /**
- * Returns the outputs once the system has been solved or found to be unsolvable.
+ * Returns the outputs once the system has been solved, apart from its unbalanced islands.
  * @param {Session} session
  */
 export async function readOutputs(session, { names, signal }) {
-  const query = { names: encodeNames(names), settled: 0, wait_ms: maxWaitMs(session) };
+  const query = { names: encodeNames(names), wait_ms: maxWaitMs(session) };
   for (;;) {
-    const result = await session.request('GET', '/outputs', { query, signal });
-    if (result.converged) return decodeOutputs(result);
+    try {
+      return decodeOutputs(await session.request('GET', '/outputs', { query, signal }));
+    } catch (error) {
+      const isPending = /** @type {{ code?: string }} */ (error)?.code === 'solution-not-ready';
+      if (!isPending && !(error instanceof SolveError)) throw error;
+    }
 
-    const status = await session.request('GET', '/solution', { query: { settled: 0, indices: 0 }, signal });
-    const hasStopped = status.unsolvable_reason || status.end_reason;
-    if (hasStopped && status.system_version === result.system_version) return decodeOutputs(result);
+    const failure = await findFailure(session, signal);
+    if (!failure) continue;
+    const result = await session.request('GET', '/outputs', { query: { ...query, settled: 0 }, signal });
+    checkUsableDespite(failure, result.outputs);
+    return decodeOutputs(result);
   }
 }
 

@@ -2,7 +2,14 @@
 
 import { SessionEnded, SolveError } from '../errors.js';
 import { decodeSolution } from './encoding.js';
-import { connectionError, endError, isInterruption, problemError, solverError } from './problems.js';
+import {
+  connectionError,
+  endError,
+  isInterruption,
+  missedUpdatesError,
+  problemError,
+  solverError,
+} from './problems.js';
 
 /** @import * as api from '../index.js' */
 /** @import { Session } from './session.js' */
@@ -22,18 +29,38 @@ export const maxWaitMs = session => Math.ceil(Math.min(MAX_WAIT_MS, session.http
  * @returns {Promise<api.Solution | undefined>}
  */
 export function pollSolution(session, signal, waitMs = MAX_WAIT_MS) {
-  const query = { settled: 0, wait_ms: Math.min(waitMs, maxWaitMs(session)) };
+  return requestSolution(session, { wait_ms: Math.min(waitMs, maxWaitMs(session)) }, signal);
+}
+
+/**
+ * Returns the `SolveError` of a session that cannot be solved, without downloading `x`.
+ * @param {Session} session
+ * @param {AbortSignal} [signal]
+ */
+export async function findFailure(session, signal) {
+  try {
+    await requestSolution(session, { indices: 0 }, signal);
+    return undefined;
+  } catch (error) {
+    if (error instanceof SolveError) return error;
+    throw error;
+  }
+}
+
+/** @param {Session} session */
+function requestSolution(session, query, signal) {
   const check = async solution => {
     const { settled, end_reason: reason, unsolvable_problem, unknowns } = solution;
     session.size = unknowns ?? session.size;
     if (isInterruption(reason)) throw endError(session.name, reason);
+    if (solution.missed_feed_updates) throw missedUpdatesError();
     if (settled) return decodeSolution(solution);
     if (!reason && !unsolvable_problem) return undefined;
 
     const error = reason ? await endedSolveError(session, reason, signal) : problemError(unsolvable_problem);
     throw error instanceof SolveError ? Object.assign(error, { undetermined: solution.undetermined ?? [] }) : error;
   };
-  return session.request('GET', '/solution', { query, signal, check });
+  return session.request('GET', '/solution', { query: { settled: 0, ...query }, signal, check });
 }
 
 /**

@@ -2,7 +2,7 @@
 
 import { SolveError } from '../errors.js';
 import { MAX_FOLLOWED_ENTRIES, checkIndices } from '../input.js';
-import { connectionError, endError, isTransient } from './problems.js';
+import { connectionError, endError, isTransient, missedUpdatesError } from './problems.js';
 import { Replica } from './replica.js';
 import { sleep } from '../signals.js';
 
@@ -125,6 +125,7 @@ export class Subscription {
   #apply(frame) {
     const getState = this.#replica.apply(frame);
     if (!getState || frame.system_version < this.#minVersion) return;
+    if (frame.missed_feed_updates) throw missedUpdatesError();
     this.#minVersion = 0;
     if (frame.system_version >= this.#session.version) this.#session.size = this.#replica.size;
     this.#publish(getState);

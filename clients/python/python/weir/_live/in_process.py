@@ -18,7 +18,7 @@ from weir._errors import Closed, SolveError, network_replacement_error, warn
 from weir._fork import reset_after_fork
 from weir._live import notebook
 from weir._live.names import EdgeId, Id, unknown_name
-from weir._live.outputs import Document, OutputValues
+from weir._live.outputs import Document, OutputValues, check_usable_despite
 from weir._live.states import State
 from weir._live.system import INACCURATE, Entries, Regroup, Snapshot, Verification, warn_about_block
 from weir._live.what_if import RawResults
@@ -326,7 +326,12 @@ class InProcessBackend:
     def outputs(self, ids: list[EdgeId] | None) -> OutputValues:
         with self.lock:
             solver = self._open_solver()
-            return OutputValues(solver.outputs(ids), solver.version)
+            values = solver.outputs(ids)
+            try:
+                _with_best_iterate(solver, solver.run_until_idle)
+            except SolveError as error:
+                check_usable_despite(error, values)
+            return OutputValues(values, solver.version)
 
     def queries(self) -> tuple[_native.WhatIf, int]:
         """Return a snapshot that answers queries without the lock, and its version."""

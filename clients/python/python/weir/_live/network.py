@@ -62,7 +62,7 @@ class NetworkBackend(Protocol):
         """Apply one update, which has the fields of a cost update, or else ``outputs``."""
 
     def outputs(self, ids: list[EdgeId] | None) -> OutputValues:
-        """Solve as far as possible, and return the listed outputs or all of them."""
+        """Solve, and return the listed outputs or all of them."""
 
     def what_if(self, cases: str | list[Document], report: str | Document) -> RawResults: ...
 
@@ -295,11 +295,13 @@ class NetworkMethods:
         ``outputs[name]`` solves the system, and returns an :class:`OutputValue`. ``outputs[[name, ...]]`` and
         ``outputs[:]`` return :class:`OutputValues` of one version. Indices count the edges first.
 
-        Unlike :attr:`x`, this works while the system has an island whose injections do not balance. Only the outputs
-        that depend on that island are undetermined.
+        Unlike :attr:`x`, this works while a network of edges has an island whose injections do not balance. Only the
+        outputs that depend on that island are undetermined.
 
         Raises
         ------
+        SolveError
+            If the current system cannot be solved for any other reason.
         UnknownName
             If an output does not exist.
         """

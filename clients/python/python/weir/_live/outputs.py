@@ -9,7 +9,7 @@ from dataclasses import KW_ONLY, dataclass, fields
 from itertools import islice, repeat
 from typing import TYPE_CHECKING, Any, Generic, Literal, NamedTuple, Protocol, TypeVar
 
-from weir._errors import UnknownName
+from weir._errors import UnknownName, WeirError
 from weir._live.names import Id, by_name, unknown_name
 from weir._solve import BoundKind
 
@@ -151,6 +151,16 @@ def value_row(value: Document) -> tuple[Any, ...]:
 def _output_value(value: Document, device_names: Mapping[Any, str]) -> OutputValue:
     row: tuple[Any, ...] = (*value_row(value), device_names.get(value["name"]))
     return OutputValue(*row)
+
+
+def check_usable_despite(error: WeirError, values: Iterable[Document]) -> None:
+    """Raise the solver's `error`, unless it is about unbalanced islands of a network.
+
+    The rest of such a network is solved separately, so each of its `values` has an error bound, or is undetermined.
+    """
+    has_unbounded = any(value["value"] is not None and value["error_bound_kind"] == "none" for value in values)
+    if error.reason != "singular" or has_unbounded:
+        raise error
 
 
 def key_of_device(name: object, keys: Iterable[Any], device_name: Callable[[Any], str | None]) -> Any:

@@ -22,7 +22,7 @@ from weir._live.outputs import Document
 from weir._live.system import INACCURATE, Entries, Live, Regroup, Snapshot, Verification, warn_about_block
 from weir._live.what_if import Case
 from weir._remote.certificates import Certificate, request_certificate
-from weir._remote.feeds import FeedCursor, warn_about_missed_updates
+from weir._remote.feeds import FeedCursor, missed_updates_error
 from weir._remote.messages import EntriesResponse, Entry, EntryBound, SolutionResponse
 from weir._remote.network import RemoteNetwork
 from weir._remote.npy import NPZ, npz
@@ -445,7 +445,7 @@ class RemoteBackend:
         raise_if_ended(headers.get("weir-end-reason"))
         self._session.record_version(session, int(headers["weir-system-version"]))
         if "weir-missed-feed-updates" in headers:
-            warn_about_missed_updates()
+            raise missed_updates_error()
         return x, headers
 
     def _wait_for_solution(self, query: str, session: str, version: int) -> tuple[Vector, dict[str, str]]:

@@ -11,7 +11,7 @@ from urllib.parse import quote
 import numpy as np
 
 from weir._arrays import Array, Coords, DenseLike, IntegersLike, Vector, as_floats, is_explicit
-from weir._errors import InvalidSystem, warn
+from weir._errors import InvalidSystem, RequestRejected
 from weir._fork import reset_after_fork
 from weir._remote.client import Client
 from weir._remote.session import UNKNOWN_SIZE
@@ -51,7 +51,7 @@ class FeedCursor:
         The number of updates that the system has skipped, because they were invalid for it.
     gaps : int
         The number of times that the feed may have lost updates before the system read them. While it is positive,
-        reading the solution issues a :class:`WeirWarning`. :meth:`Live.replace` resets it.
+        reading the solution raises :class:`ServerError`. :meth:`Live.replace` resets it.
     """
 
     name: str
@@ -131,8 +131,10 @@ def list_feeds(server: Client) -> list[FeedInfo]:
     return [FeedInfo(feed["feed"], feed["position"], feed["bytes"]) for feed in feeds]
 
 
-def warn_about_missed_updates() -> None:
-    warn("the system has missed updates of a feed, so x may be wrong; call replace with the current A and b")
+def missed_updates_error() -> RequestRejected:
+    """Return the exception for a read of a system that is no longer the one that its publishers intended."""
+    hint = "call replace with the current A and b, or delete the session and create it again"
+    return RequestRejected("the system has missed updates of a feed, so its solution is unknown", "feed_gap", hint)
 
 
 def _resolve(

@@ -4,15 +4,17 @@ from __future__ import annotations
 
 import json
 from contextlib import nullcontext
+from functools import partial
 from urllib.parse import quote
 
 import numpy as np
 
 from weir._arrays import Array
-from weir._errors import InvalidOption, error_from_problem, warn
+from weir._errors import InvalidOption, ServerBusy, SolveError, error_from_problem, warn
 from weir._live.names import EdgeId, Id, name_list, unknown_name
-from weir._live.outputs import Document, OutputValues
+from weir._live.outputs import Document, OutputValues, check_usable_despite
 from weir._live.what_if import RawResults
+from weir._remote.feeds import missed_updates_error
 from weir._remote.http import ConnectionLost
 from weir._remote.messages import Frame
 from weir._remote.session import WAIT_MS, Session
@@ -64,16 +66,36 @@ class RemoteNetwork:
         return OutputValues(values, result["system_version"])
 
     def _solved_outputs(self, selection: str) -> Document:
-        """Return the outputs once the system is solved, or is known to be unsolvable."""
+        """Return the outputs once the system is solved, apart from its unbalanced islands."""
 
         def request(session: str, version: int) -> Document:
-            target = f"sessions/{session}/outputs?settled=0&at_least={version}&wait_ms={WAIT_MS}{selection}"
             while True:
-                result: Document = self._session.server.request_json("GET", target)
-                if result["converged"] or "unsolvable_reason" in self._session.fetch_status(session, version):
-                    return result
+                try:
+                    return self._request_outputs(selection, session, version)
+                except ServerBusy as error:
+                    if error.reason != "solution_not_ready":
+                        raise
+                except SolveError:
+                    if result := self._outputs_if_unsolvable(selection, session, version):
+                        return result
 
         return self._session.execute(request)
+
+    def _outputs_if_unsolvable(self, selection: str, session: str, version: int) -> Document | None:
+        """Return the outputs of a network with unbalanced islands, or None if an update has made it solvable."""
+        result = self._request_outputs(f"&settled=0{selection}", session, version)
+        status = self._session.fetch_status(session, version)
+        if "missed_feed_updates" in status:
+            raise missed_updates_error()
+        if problem := status.get("unsolvable_problem"):
+            check_usable_despite(error_from_problem(problem, problem["detail"]), result["outputs"])
+            return result
+        return None
+
+    def _request_outputs(self, query: str, session: str, version: int) -> Document:
+        target = f"sessions/{session}/outputs?at_least={version}&wait_ms={WAIT_MS}{query}"
+        result: Document = self._session.server.request_json("GET", target)
+        return result
 
     def what_if(self, cases: str | list[Document], report: str | Document) -> RawResults:
         server = self._session.server
@@ -179,7 +201,8 @@ class RemoteWatch(FrameStream[OutputValues]):
         """Return the values of outputs that the first frame of a connection omits, because it lists only alerts."""
         if not names:
             return []
-        current = {value["name"]: value for value in self._network._solved_outputs("")["outputs"]}
+        result = self._session.execute(partial(self._network._request_outputs, "&settled=0"))
+        current = {value["name"]: value for value in result["outputs"]}
         removed = {"value": None, "error_bound": None, "error_bound_kind": "none", "state": "within"}
         return [current.get(name, removed | {"name": name}) for name in sorted(names)]
 

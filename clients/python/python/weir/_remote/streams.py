@@ -15,7 +15,7 @@ from weir._arrays import Array, Vector
 from weir._errors import Closed
 from weir._live.names import Id
 from weir._live.states import State
-from weir._remote.feeds import warn_about_missed_updates
+from weir._remote.feeds import missed_updates_error
 from weir._remote.http import Connection, ConnectionLost, Response
 from weir._remote.messages import ErrorBound, ErrorFrame, Frame, StateFrame, parse_time
 from weir._remote.session import Session, raise_if_ended
@@ -177,6 +177,8 @@ class FrameStream(Generic[T]):
                 for frame in self._frames():
                     if frame["type"] == "end":
                         self._end_reason = frame["reason"]
+                    elif self._has_missed_updates(frame):
+                        raise missed_updates_error()
                     with self._lock:
                         self._receive(frame)
                     self._has_news.set()
@@ -188,8 +190,15 @@ class FrameStream(Generic[T]):
             self._session.on_close.discard(self.stop)
             if self._connection is not None:
                 self._connection.close()
+            self._session.server.close_connection()  # This thread has another one for its requests.
             self._has_ended = True
             self._has_news.set()
+
+    def _has_missed_updates(self, frame: Frame) -> bool:
+        """Return whether `frame` is a current state of a system that lacks updates of a feed."""
+        if frame["type"] == "iteration_update" or frame["type"] == "solution":
+            return "missed_feed_updates" in frame and frame["system_version"] >= self._min_version
+        return False
 
     def _frames(self) -> Iterator[Frame]:
         """Yield frames until the connection ends."""
@@ -250,8 +259,6 @@ class Subscription(FrameStream[State]):
         """The frame of the latest state, until that is built. Building one copies all followed entries."""
         self._state: State | None = None
         self._is_taken = False
-        self._has_missed_updates = False
-        self._has_warned = False
 
     def _receive(self, frame: Frame) -> None:
         self._next_sequence = frame["sequence"] + 1
@@ -260,7 +267,6 @@ class Subscription(FrameStream[State]):
                 self._entries.apply(frame)
                 self._frame = frame
                 self._is_taken = False
-                self._has_missed_updates = "missed_feed_updates" in frame
             case "iteration_update" | "solution" | "snapshot" | "session_opened" | "system_replaced":
                 self._latest_state()  # It needs the entries as they are now.
                 self._entries.apply(frame)
@@ -282,7 +288,4 @@ class Subscription(FrameStream[State]):
             return None
         self._is_taken = True
 
-        if self._has_missed_updates and not self._has_warned:
-            warn_about_missed_updates()
-        self._has_warned = self._has_missed_updates
         return self._latest_state()
