@@ -31,6 +31,7 @@ const BACKUP_PER_REPORTED_VALUE: u64 = 296;
 const BACKUP_PER_DETAIL_BYTE: u64 = 14;
 const BACKUP_PER_KEY_BYTE: u64 = 6;
 const BACKUP_PER_REPORT_BYTE: u64 = 4;
+const BACKUP_PER_ROUNDING_BYTE: u64 = 5;
 
 // The parts of `Network::memory_bytes` that do not depend on names.
 const EDGE_BYTES: u64 = 140;
@@ -119,9 +120,10 @@ impl SessionSize {
         Self { checkpoint_bytes: bytes, memory_bytes: 2 * bytes, backup_bytes }
     }
 
-    /// Returns the size of rounding errors of entries that take `bytes` of memory. A backup omits them.
+    /// Returns the size of rounding errors of entries that take `bytes` of memory.
     pub fn of_rounding_errors(bytes: u64) -> Self {
-        Self { checkpoint_bytes: bytes, memory_bytes: 2 * bytes, backup_bytes: 0 }
+        let backup_bytes = BACKUP_PER_ROUNDING_BYTE * bytes;
+        Self { checkpoint_bytes: bytes, memory_bytes: 2 * bytes, backup_bytes }
     }
 
     /// Returns the size of agents and their reported values.

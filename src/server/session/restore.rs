@@ -221,11 +221,13 @@ fn apply_updates(
 pub fn import(
     record: SessionRecord,
 ) -> Result<(PreparedSession, Box<ImportedState>), RecoveryError> {
-    let Checkpoint { matrix, b, network, x, accepted, reports, .. } = record.checkpoint;
+    let Checkpoint { matrix, b, network, rounding, x, accepted, reports, version: _ } =
+        record.checkpoint;
     let system = LinearSystem::new(matrix, b)?;
-    let prepared = PreparedSession::for_restore(system, x, record.options, record.stream)
+    let mut prepared = PreparedSession::for_restore(system, x, record.options, record.stream)
         .and_then(|prepared| prepared.with_network(network))
         .map_err(|error| RecoveryError::Solver(error.to_string()))?;
+    prepared.solver.set_rounding_errors(&rounding);
     Ok((prepared, Box::new(ImportedState { accepted, reports })))
 }
 

@@ -10,6 +10,7 @@ mod history;
 mod members;
 mod network;
 mod options;
+mod rounding;
 mod session;
 
 pub use error::BackupError;

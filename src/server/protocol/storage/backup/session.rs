@@ -11,13 +11,13 @@ use weir_policy::reports::membership::is_valid_time_to_live;
 use weir_policy::request_memory::{MemoryError, Reservation};
 use weir_policy::stored_bytes::network_bytes;
 use weir_solver::CsrMatrix;
-use weir_solver::advanced::RoundingErrors;
 
 use super::error::BackupError;
 use super::history::{BackupKeys, BackupReports};
 use super::members::{BackupMember, decode_members, encode_members};
 use super::network::BackupNetwork;
 use super::options::BackupOptions;
+use super::rounding::BackupRounding;
 use crate::costs::MAX_NAME_BYTES;
 use crate::feeds::{FeedCursor, MAX_FEEDS_PER_SESSION};
 use crate::json::to_reserved_vec;
@@ -47,6 +47,8 @@ struct BackupSession {
     reports: BackupReports,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     members: Vec<BackupMember>,
+    #[serde(default, skip_serializing_if = "BackupRounding::is_empty")]
+    rounding_errors: BackupRounding,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -96,7 +98,7 @@ pub fn decode_session(line: &[u8]) -> Result<SessionRecord, BackupError> {
 
 impl BackupSession {
     fn new(record: SessionRecord) -> Self {
-        let Checkpoint { matrix, b, network, x, version, accepted, reports, rounding: _ } =
+        let Checkpoint { matrix, b, network, x, version, accepted, reports, rounding } =
             record.checkpoint;
         let (row_pointers, col_indices, values) = matrix.into_raw_storage();
         let feed = |cursor: &FeedCursor| BackupFeed {
@@ -121,6 +123,7 @@ impl BackupSession {
             idempotency_keys: BackupKeys::new(&accepted),
             reports: BackupReports::new(&reports),
             members: encode_members(&reports.members),
+            rounding_errors: BackupRounding::new(&rounding),
         }
     }
 
@@ -142,7 +145,7 @@ impl BackupSession {
             matrix: self.matrix.decode(order)?,
             b: self.b,
             network: self.network.map(|network| network.decode(order)).transpose()?,
-            rounding: RoundingErrors::default(),
+            rounding: self.rounding_errors.decode()?,
             x: self.x,
             version: SystemVersion(self.system_version),
             accepted: self.idempotency_keys.decode(),

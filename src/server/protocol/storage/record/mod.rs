@@ -104,6 +104,7 @@ impl Checkpoint {
         let history_bytes = self.accepted.memory_bytes() + self.reports.memory_bytes();
         checkpoint_bytes(self.b.len(), self.matrix.nnz())
             + 3 * (network_bytes(self.network.as_ref()) + history_bytes)
+            + 2 * self.rounding.memory_bytes()
     }
 
     /// Copies the solver's system and `x`, without idempotency keys or reports. O(nnz).

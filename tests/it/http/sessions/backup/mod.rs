@@ -51,6 +51,25 @@ fn restored_session_has_the_lifetime_that_it_had() {
 }
 
 #[test]
+fn penalty_that_is_removed_after_a_restore_leaves_the_entry() {
+    let source = TestServer::start();
+    let target = TestServer::start();
+    let penalty = |value: f64| {
+        let delta = json!({"rows": [0], "cols": [0], "values": [value]});
+        json!({"session_id": "tank", "delta_matrix": delta})
+    };
+    create(source.address, "?session_id=tank&live=true", r#"{"matrix": [[0.005]], "vector": [1]}"#);
+    update(source.address, &penalty(1e13));
+
+    let export = read(source.address, "/tank/export").bytes();
+    assert_eq!(import(target.address, "", &export).status, 201);
+    update(target.address, &penalty(-1e13));
+
+    let x = read(target.address, "/tank/solution").json()["x"][0].as_f64().unwrap();
+    assert!((x * (0.005 + 1e13 - 1e13) - 1.0).abs() < 1e-6, "{x}");
+}
+
+#[test]
 fn damaged_backup_is_rejected_before_anything_changes() {
     let source = TestServer::start();
     let target = TestServer::start();
