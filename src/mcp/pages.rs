@@ -7,7 +7,6 @@ use weir_http::error::HttpProblem;
 use weir_http::request::params::DEFAULT_WAIT;
 use weir_policy::access::Permission;
 use weir_policy::ids::{SessionName, SystemVersion};
-use weir_protocol::json::is_default;
 use weir_protocol::problem::{Problem, ProblemKind};
 use weir_protocol::values::accuracy::ErrorBoundDef;
 use weir_session::query::{ReadResult, Unknowns};
@@ -35,8 +34,6 @@ struct Query {
 struct Page<'a> {
     session_id: SessionName,
     system_version: SystemVersion,
-    #[serde(skip_serializing_if = "is_default")]
-    missed_feed_updates: bool,
     unknowns: usize,
     #[serde(with = "ErrorBoundDef")]
     error_bound: ErrorBound,
@@ -94,7 +91,6 @@ pub(crate) async fn read(access: &Access, uri: &str) -> Result<String, HttpProbl
     let page = Page {
         session_id: status.session_id,
         system_version: status.system_version,
-        missed_feed_updates: status.missed_feed_updates,
         unknowns,
         error_bound: state
             .accuracy

@@ -142,9 +142,6 @@ impl Summary {
         } = *state;
 
         let mut notes = Vec::from_iter(warnings.iter().take(MAX_NOTES).map(describe_warning));
-        if status.missed_feed_updates {
-            notes.push("the session has missed updates of a feed, so `x` may be wrong".to_owned());
-        }
         if let Some(accuracy) = state.accuracy_fields() {
             notes.extend(accuracy.accuracy_warning);
             notes.extend(
@@ -240,6 +237,7 @@ pub(crate) fn solution(
 ) -> Result<&SolutionState, Problem> {
     check_solved(status, *is_settled).map_err(|problem| {
         let hint = match problem.kind.category() {
+            _ if status.missed_feed_updates => "create the session again, with the current system",
             _ if status.unsolvable_problem.is_some() => {
                 "make the system solvable with `update_session`"
             }

@@ -106,7 +106,8 @@ async fn query_session(
     let internal_id = access.node.resolve(Permission::Read, session).await?;
     let read = async || read_entries(access, internal_id, selection.clone()).await;
     let mut computed = read().await?;
-    if !is_accurate(&computed) && wait.timeout().is_some() {
+    let needs_checks = computed.missed_feed_updates || !is_accurate(&computed);
+    if needs_checks && wait.timeout().is_some() {
         computed = query_solved(access, internal_id, wait, read, is_accurate).await?;
     }
 

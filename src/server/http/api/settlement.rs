@@ -21,6 +21,7 @@ const RETRY_AFTER: Duration = Duration::from_secs(1);
 pub(crate) const NO_SOLUTION: &[ProblemKind] = &[
     ProblemKind::SolutionNotReady,
     ProblemKind::SessionEnded,
+    ProblemKind::FeedGap,
     ProblemKind::UnsuitableMethod,
     ProblemKind::UnsuitablePreconditioner,
     ProblemKind::IterationLimit,
@@ -159,10 +160,11 @@ pub(crate) async fn query_solved<T>(
 /// Checks that a read, which has returned `status` and `is_settled`, has found a solution.
 ///
 /// # Errors
-/// Gives the solver's diagnosis if the system cannot be solved, and `solution-not-ready` if it is
-/// still being solved.
+/// Gives the solver's diagnosis if the system cannot be solved, `feed-gap` if it lacks updates, and
+/// `solution-not-ready` if it is still being solved.
 pub fn check_solved(status: &SessionStatus, is_settled: bool) -> Result<(), Problem> {
     check_not_expired(status)?;
+    check_no_feed_gap(status)?;
     if is_settled {
         return Ok(());
     }
@@ -181,6 +183,16 @@ pub fn check_solved(status: &SessionStatus, is_settled: bool) -> Result<(), Prob
     let detail = format!("session `{name}` ended without a solution ({})", reason.as_str());
     Err(Problem::new(reason.problem_kind(), detail)
         .with_hint("the session's stream has the details, and `settled=0` reads the last iterate"))
+}
+
+/// Fails for a session whose system lacks updates of a feed.
+pub(crate) fn check_no_feed_gap(status: &SessionStatus) -> Result<(), Problem> {
+    if !status.missed_feed_updates {
+        return Ok(());
+    }
+    let detail = format!("session `{}` may have missed updates of a feed", status.session_id);
+    Err(Problem::new(ProblemKind::FeedGap, detail)
+        .with_hint("replace its system with the current one; `settled=0` reads the current state"))
 }
 
 /// Fails for a live session that has reached the end of its lifetime.

@@ -12,6 +12,7 @@ use weir_solver::{CancelToken, Options, WhatIf};
 
 use crate::access::Access;
 use crate::api::cancel::CancelOnDrop;
+use crate::api::settlement::check_no_feed_gap;
 use crate::openapi::Operation;
 use crate::request::params::VersionParams;
 
@@ -41,6 +42,7 @@ where
     let take_snapshot = async {
         let (SystemSnapshot { system_version, matrix, b, network }, mut memory) =
             access.node.reserved_system(session).await?;
+        check_no_feed_gap(&access.node.status(session).await?)?;
         let cached = memory.cached::<WhatIf>(session);
         let node = access.node.clone();
         let max_memory_bytes = access.decoder.reserve_solver(&mut memory, &matrix)?;
@@ -77,5 +79,5 @@ pub(super) fn document_snapshot_query(operation: Operation<'_>) -> Operation<'_>
         .query::<VersionParams>()
         .problems(&[UnknownSession, SessionEnded, SolutionNotReady, TooManySessions, UnknownName])
         .problems(&[InsufficientMemory, InvalidSystem, Singular, PrecisionLimit, MemoryBudget])
-        .problems(&[IterationLimit, Breakdown, Indefinite, Diverged, Stagnated])
+        .problems(&[IterationLimit, Breakdown, Indefinite, Diverged, Stagnated, FeedGap])
 }

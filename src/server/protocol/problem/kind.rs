@@ -275,8 +275,8 @@ problem_kinds! {
          update, send it a corrected one.";
     FeedGap, "feed-gap", 409, Feed, "Gap in feed":
         "The session may have missed updates, because the feed was deleted before they were \
-         read or its store lost them. The session continues with the remaining updates, and \
-         reports `missed_feed_updates` until its system is replaced.";
+         read or its store lost them. The session continues with the remaining updates. Until its \
+         system is replaced, it reports `missed_feed_updates`, and reads of its solution fail.";
     Internal, "internal-error", 500, Internal, "Internal server error":
         "The server encountered an unexpected error. This is a bug in weir; please report it \
          along with your request.";

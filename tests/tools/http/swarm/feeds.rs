@@ -132,8 +132,19 @@ fn evicted_session_catches_up_and_reports_feed_gaps() {
     add(8);
     let keys = redis.command(&["KEYS", "weir:feeds:*:log"]);
     redis.command(&["XTRIM", keys.trim(), "MAXLEN", "1"]);
-    assert_eq!(restore_and_read(&session), 4_009.0);
+    assert_eq!(additions_despite_gap(&node, &session), 4_009);
     assert_eq!(node.get(&session).json()["feeds"][0]["gaps"], 1);
+}
+
+/// Returns the sum that a session has applied, after checking that an ordinary read reports a gap.
+fn additions_despite_gap(node: &Node, session: &str) -> i64 {
+    let read = eventually("the session is readable", || {
+        let response = get(node.address, &format!("{session}/solution"));
+        (![429, 503].contains(&response.status)).then(|| response.json())
+    });
+    assert_eq!(problem_code(&read), "feed-gap");
+    let state = node.get(&format!("{session}/solution?settled=0&wait_ms=10000")).json();
+    state["x"][0].as_f64().unwrap().round() as i64
 }
 
 fn open_follower(node: &Node) -> String {
@@ -229,7 +240,7 @@ fn redis_outage_and_feed_loss_are_reported() {
     redis.command(&["FLUSHALL"]);
     // The feed has lost the first idempotency key, but the session still remembers it.
     assert_eq!(send(&node, &json!([first, second]))["accepted"], 2);
-    assert_eq!(node.additions(&session), 3);
+    assert_eq!(additions_despite_gap(&node, &session), 3);
     assert_eq!(problem_code(&first_error(node.address, &session)), "feed-gap");
     assert_eq!(Scrape::of(node.address).sum("weir_feed_gaps_total"), 1.0);
 }
@@ -305,12 +316,13 @@ fn deleting_a_feed_empties_a_full_redis() {
 /// entries, the status and a frame of a session. Then waits until the session is durable.
 fn assert_missed_updates_marker(node: &Node, session: &str, expected: Option<bool>) {
     const MARKER: &str = "missed_feed_updates";
-    let solution = node.get(&format!("{session}/solution?settled=1"));
+    let solution = node.get(&format!("{session}/solution?settled=0&wait_ms=10000"));
     let expected_header = expected.map(|value| value.to_string());
     assert_eq!(solution.header("weir-missed-feed-updates"), expected_header.as_deref());
 
     let query = json!({"session_id": session.rsplit('/').next(), "entries": [0]}).to_string();
-    let entries = node.retry_on_503(|| post_json(node.address, "/api/v1/entries", &query));
+    let entries =
+        node.retry_on_503(|| post_json(node.address, "/api/v1/entries?settled=0", &query));
     assert_eq!(entries.status, 200);
 
     let frames = node.get(&format!("{session}/stream")).frames();
@@ -344,7 +356,7 @@ fn missed_feed_updates_are_reported_until_the_system_is_replaced() {
     assert_eq!(delete_feed(other.address, "prices"), 204);
     owner.process.signal(Signal::CONT);
     assert_missed_updates_marker(&other, &session, Some(true));
-    assert_eq!(other.additions(&session), 1);
+    assert_eq!(additions_despite_gap(&other, &session), 1);
     drop(other);
     owner.kill();
     owner.restart();

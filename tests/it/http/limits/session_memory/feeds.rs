@@ -6,6 +6,7 @@ use std::ops::Range;
 use serde_json::{Value, json};
 
 use super::{assert_close, identity, increment, report_until_rejected, solution, start};
+use crate::support::http::access::problem_code;
 use crate::support::http::backup::import;
 use crate::support::http::client::{get, post_json, request};
 use crate::support::http::feeds::COSTS;
@@ -68,11 +69,24 @@ fn feed_waits_for_memory_that_another_session_holds() {
 }
 
 #[test]
-fn feed_update_that_can_never_fit_is_skipped_and_marks_the_solution() {
+fn feed_update_that_can_never_fit_is_skipped_and_fails_the_reads() {
     let dir = tempfile::tempdir().unwrap();
     let server = start(dir.path(), "--max-memory 500kB");
     let follower = open_follower(server.address);
     publish(server.address, [fill(370..400), increment()]);
-    assert_close(solution(&follower)[0], 2);
-    assert_eq!(follower.get("/solution")["missed_feed_updates"], true);
+
+    let entries = json!({ "session_id": "follower", "entries": [0] }).to_string();
+    let cases = json!({ "cases": [increment()] }).to_string();
+    for response in [
+        get(server.address, &format!("{}/solution", follower.1)),
+        get(server.address, &format!("{}/outputs", follower.1)),
+        post_json(server.address, "/api/v1/entries", &entries),
+        post_json(server.address, &format!("{}/what-if", follower.1), &cases),
+    ] {
+        assert_eq!(problem_code(&response.json()), "feed-gap");
+    }
+
+    let state = follower.get("/solution?settled=0&wait_ms=10000");
+    assert_close(state["x"][0].as_f64().unwrap(), 2);
+    assert_eq!(state["missed_feed_updates"], true);
 }
