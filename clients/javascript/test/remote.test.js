@@ -472,6 +472,7 @@ test('reads and states fail after missed feed updates, until the system is repla
   execFileSync('redis-cli', ['-u', redis.url, 'EVAL', loseFeeds, '0']);
 
   await rejects(live.read(), weir.ServerError, 'feed-gap');
+  await rejects(live.outputs(), weir.ServerError, 'feed-gap');
   await rejects(drain(states), weir.ServerError, 'feed-gap');
   await rejects(next(live.states()), weir.ServerError, 'feed-gap');
 

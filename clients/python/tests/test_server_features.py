@@ -87,6 +87,8 @@ def test_missed_feed_updates_fail_reads_until_the_system_is_replaced(redis: str)
             lambda: system.entries([0]),
             lambda: list(states),
             lambda: next(system.states()),
+            lambda: grid.outputs[:],
+            lambda: grid.what_if("each_edge"),
             lambda: list(alerts),
             lambda: next(grid.watch()),
         ]
