@@ -273,6 +273,7 @@ spec:
         - --drain-timeout=30s
         - --max-body=32MiB
         - --access=/etc/weir/access/access.yaml
+        - --allow-plain-http
         - --validators=/etc/weir/validators.json
         - --key=/etc/weir/signing.key
         - --ledger=/var/lib/weir/ledger
@@ -415,6 +416,7 @@ spec:
         - --drain-timeout=30s
         - --max-body=32MiB
         - --access=/etc/weir/access/access.yaml
+        - --allow-plain-http
         - --validators=/etc/weir/validators.json
         - --key=/etc/weir/signing.key
         - --ledger=/var/lib/weir/ledger
@@ -557,6 +559,7 @@ spec:
         - --drain-timeout=30s
         - --max-body=32MiB
         - --access=/etc/weir/access/access.yaml
+        - --allow-plain-http
         - --validators=/etc/weir/validators.json
         - --key=/etc/weir/signing.key
         - --ledger=/var/lib/weir/ledger

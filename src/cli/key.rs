@@ -26,7 +26,7 @@ Examples:
   weir key --name operator --permissions solve,change --add access.yaml
   weir key --name meter-7 --tenant grid --permissions change
   weir key --name batch-job --permissions solve --requests 100000/1h --streams 50
-  weir serve --bind 0.0.0.0:3000 --access access.yaml";
+  weir serve --bind 0.0.0.0:3000 --access access.yaml --tls-cert cert.pem --tls-key key.pem";
 
 /// Generate an API key
 ///

@@ -30,6 +30,10 @@ pub(crate) struct AccessArguments {
     /// non-loopback address, other machines
     #[arg(long, env = "WEIR_NO_AUTH", conflicts_with = "access")]
     pub no_auth: bool,
+    /// Accept keys and tokens without TLS on a non-loopback address, because a proxy that
+    /// terminates TLS or a private network protects the traffic
+    #[arg(long, env = "WEIR_ALLOW_PLAIN_HTTP")]
+    allow_plain_http: bool,
     /// Proxy address or network whose X-Forwarded-For header is trusted, and whose connections are
     /// not limited per address. Repeat the flag or separate values with commas
     #[arg(long, value_name = "ADDRESS[/BITS]", env = "WEIR_TRUSTED_PROXY", value_delimiter = ',')]
@@ -68,6 +72,25 @@ impl AccessArguments {
 
     pub(crate) fn anonymous_clients(&self) -> AnonymousClients {
         if self.no_auth { AnonymousClients::All } else { AnonymousClients::LocalUser }
+    }
+
+    /// Checks that a server without TLS may listen on `address`.
+    ///
+    /// # Errors
+    /// Prints the error and returns exit code 2 if credentials could cross a network unencrypted.
+    pub(crate) fn check_plain_http(&self, address: SocketAddr) -> Result<(), ExitCode> {
+        let has_credentials = !self.no_auth && !self.is_undecided();
+        if !has_credentials || address.ip().is_loopback() || self.allow_plain_http {
+            return Ok(());
+        }
+        errln!(
+            "weir: TLS is required, because {address} is reachable from other machines, and keys \
+             and data would be sent unencrypted"
+        );
+        errln!("hint: pass --tls-cert and --tls-key (WEIR_TLS_CERT and WEIR_TLS_KEY),");
+        errln!("      or, if a proxy or a private network protects the traffic,");
+        errln!("      pass --allow-plain-http (WEIR_ALLOW_PLAIN_HTTP=true)");
+        Err(ExitCode::from(2))
     }
 
     /// Builds the authenticator for a server that listens on `bound`, or returns `None` if
@@ -141,7 +164,9 @@ fn report_missing_authentication(bound: SocketAddr) {
     );
     errln!("      or generate an API key, and start the server with its access file:");
     errln!("        weir key --name operator --permissions admin --add access.yaml");
-    errln!("        weir serve --bind {bound} --access access.yaml");
+    errln!(
+        "        weir serve --bind {bound} --access access.yaml --tls-cert cert.pem --tls-key key.pem"
+    );
     errln!("      or disable authentication with --no-auth");
 }
 

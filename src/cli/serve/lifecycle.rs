@@ -163,14 +163,6 @@ fn print_banner(server: &RunningServer, http: &HttpConfig) {
         );
     }
     note_debug_build();
-    let is_plaintext = http.tls.is_none() && http.proxies.is_empty();
-    if http.authenticator.is_some() && is_plaintext && !address.ip().is_loopback() {
-        tracing::warn!(
-            event = "configuration",
-            "API keys and data are sent unencrypted; enable TLS with --tls-cert \
-             and --tls-key"
-        );
-    }
 }
 
 /// Shuts the server down gracefully. A second signal ends the shutdown immediately with a failure

@@ -68,7 +68,8 @@ Examples:
 pub(crate) struct ServeArguments {
     /// Address to listen on
     ///
-    /// Port 0 picks a free port. A non-loopback address requires --access, WEIR_KEY or --no-auth
+    /// Port 0 picks a free port. A non-loopback address requires --access or WEIR_KEY with
+    /// --tls-cert or --allow-plain-http, or else --no-auth
     #[arg(
         short,
         long,

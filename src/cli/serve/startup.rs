@@ -50,6 +50,9 @@ impl<'a> Startup<'a> {
 
         node.agents = arguments.agents.as_deref().map(agents::read_roster).transpose()?;
         http.tls = arguments.tls()?;
+        if http.tls.is_none() {
+            arguments.access.check_plain_http(http.bind)?;
+        }
         let keys = arguments.validator.keyring().map_err(|error| {
             errln!("weir: {error}");
             ExitCode::from(2)

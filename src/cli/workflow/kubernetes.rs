@@ -201,6 +201,8 @@ fn serve_arguments(workflow: &Workflow, agent: &Agent) -> Vec<String> {
 
     if !workflow.is_open {
         arguments.push("--access=/etc/weir/access/access.yaml".to_owned());
+        // TLS ends at an Ingress, and a NetworkPolicy limits who else can reach the pods.
+        arguments.push("--allow-plain-http".to_owned());
     }
     if workflow.is_byzantine {
         let files = [

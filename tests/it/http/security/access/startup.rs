@@ -1,33 +1,70 @@
-//! Tests that a public address requires access settings, and that sessions keep their tenant across
-//! a restart.
+//! Tests that a public address requires access settings and TLS, and that sessions keep their tenant
+//! across a restart.
 
 use std::fs;
 use std::process::Command;
 
 use serde_json::json;
 
+use crate::support::deploy::weir;
 use crate::support::http::access::{ApiKey, UNLIMITED, access_yaml};
 use crate::support::http::client::request;
 use crate::support::http::process::Process;
 use crate::support::http::systems::poisson;
+use crate::support::http::tls::Certificate;
+
+const KEY: (&str, &str) = ("WEIR_KEY", "0123456789abcdef0123456789abcdef");
+
+/// Runs a server that must not start, and returns its error.
+#[track_caller]
+fn startup_error(address: &str, flags: &[&str], variables: &[(&str, &str)]) -> String {
+    let mut command = weir();
+    command.args(["serve", "--bind", address, "--store", "none"]).args(flags);
+    let output = command.envs(variables.iter().copied()).output().unwrap();
+    let stderr = String::from_utf8(output.stderr).unwrap();
+    assert_eq!(output.status.code(), Some(2), "{stderr}");
+    stderr
+}
+
+#[test]
+fn credentials_on_a_public_address_require_tls_or_a_waiver() {
+    // The missing validator list stops every server before it binds its address.
+    let requires_tls = |address, flags: &[&str], variables: &[(&str, &str)]| {
+        let flags = [flags, &["--validators", "nowhere.json"]].concat();
+        let error = startup_error(address, &flags, variables);
+        let names_remedies = error.contains("--tls-cert") && error.contains("--allow-plain-http");
+        assert!(names_remedies != error.contains("nowhere.json"), "{error}");
+        names_remedies
+    };
+    let certificate = Certificate::first();
+
+    for address in ["0.0.0.0:0", "[::]:0"] {
+        assert!(requires_tls(address, &[], &[KEY]));
+        assert!(requires_tls(address, &["--access", "access.yaml"], &[]));
+        assert!(requires_tls(address, &["--trusted-proxy", "127.0.0.1"], &[KEY]));
+        assert!(requires_tls(address, &[], &[KEY, ("WEIR_ALLOW_PLAIN_HTTP", "false")]));
+
+        assert!(!requires_tls(address, &certificate.args(), &[KEY]));
+        assert!(!requires_tls(address, &["--allow-plain-http"], &[KEY]));
+        assert!(!requires_tls(address, &[], &[KEY, ("WEIR_ALLOW_PLAIN_HTTP", "true")]));
+        assert!(!requires_tls(address, &["--no-auth"], &[]));
+    }
+    assert!(!requires_tls("127.0.0.1:0", &[], &[KEY]));
+}
+
+#[test]
+fn unusable_credentials_prevent_startup() {
+    let error = startup_error("127.0.0.1:0", &[], &[("WEIR_KEY", "secret")]);
+    assert!(error.contains("WEIR_KEY is too short: expected at least 20 characters"), "{error}");
+    let error = startup_error("127.0.0.1:0", &["--access", "nowhere.yaml"], &[]);
+    assert!(error.contains("cannot load the access settings from nowhere.yaml"), "{error}");
+}
 
 #[test]
 fn public_address_requires_access_config() {
-    let serve = |args: &[&str], key: Option<&str>| {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_weir"));
-        command.args(["serve", "--bind", "0.0.0.0:0", "--store", "none"]).args(args);
-        let output = command.envs(key.map(|key| ("WEIR_KEY", key))).output().unwrap();
-        (output.status.code(), String::from_utf8(output.stderr).unwrap())
-    };
-    for (args, key, expected) in [
-        (&[][..], None, "weir key --name operator --permissions admin --add access.yaml"),
-        (&[], Some("secret"), "WEIR_KEY is too short: expected at least 20 characters"),
-        (&["--access", "nowhere.yaml"], None, "cannot load the access settings from nowhere.yaml"),
-    ] {
-        let (code, stderr) = serve(args, key);
-        assert_eq!(code, Some(2), "{stderr}");
-        assert!(stderr.contains(expected), "{stderr}");
-    }
+    let error = startup_error("0.0.0.0:0", &[], &[]);
+    assert!(error.contains("weir key --name operator --permissions admin"), "{error}");
+
     let wildcard = "0.0.0.0:0".parse().unwrap();
     let open = Process::start_at(wildcard, &["--store", "none", "--no-auth"]);
     let loopback = ([127, 0, 0, 1], open.address.port()).into();
