@@ -8,6 +8,8 @@ x-node: &node
     WEIR_KEY: ${WEIR_KEY:?set it to the output of `openssl rand -hex 24`}
     WEIR_STORE: redis://:${WEIR_KEY}@redis:6379
     WEIR_DURABILITY: sync
+    # The ports are published only on localhost. Set up TLS before you change that.
+    WEIR_ALLOW_PLAIN_HTTP: "true"
   depends_on:
     redis: {condition: service_healthy}
   networks: [default, store]
@@ -34,9 +36,16 @@ services:
     volumes: ["redis:/data"]
     restart: unless-stopped
 
-  # It has no authentication, so its port is not published. Query it through Grafana.
+  # It has no authentication, so it listens only on the loopback address of Grafana's container.
   prometheus:
     image: prom/prometheus:v3.5.0
+    command:
+      - --config.file=/etc/prometheus/prometheus.yml
+      - --storage.tsdb.path=/prometheus
+      - --web.listen-address=127.0.0.1:9090
+    network_mode: service:grafana
+    depends_on:
+      grafana: {condition: service_started, restart: true}
     secrets: [weir-key]
     volumes:
       - ./compose/prometheus.yml:/etc/prometheus/prometheus.yml:ro
