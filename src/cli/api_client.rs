@@ -7,7 +7,7 @@ use awc::{Client, ClientRequest, SendClientRequest};
 use bytes::Bytes;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
-use weir_telemetry::http_client::{self, Redirects, describe_error};
+use weir_telemetry::http_client::{self, describe_error};
 
 use crate::cli::key_variable::{self, MalformedKey};
 
@@ -47,7 +47,7 @@ impl ApiClient {
     pub(crate) fn new(url: &str, timeout: Duration) -> Self {
         let base = url.trim_end_matches('/').trim_end_matches("/status");
         let base = if base.contains("://") { base.to_owned() } else { format!("http://{base}") };
-        Self { client: http_client::build(timeout, Redirects::Ignore), base, timeout }
+        Self { client: http_client::build(timeout), base, timeout }
     }
 
     fn request(&self, method: Method, path: &str) -> Result<ClientRequest, ApiError> {

@@ -228,7 +228,7 @@ pub fn serve_on_socket(
         actix_rt::spawn(watch_certificate(Arc::clone(tls), node.clone()));
     }
     if let Some(authenticator) = &config.authenticator {
-        actix_rt::spawn(watch_access_file(Arc::clone(authenticator)));
+        actix_rt::spawn(watch_access_file(Arc::clone(authenticator), node.clone()));
     }
 
     let parts = ServiceParts {
@@ -380,11 +380,18 @@ pub fn app_state(config: &HttpConfig, clock: Clock, draining: watch::Receiver<bo
     }
 }
 
-async fn watch_access_file(authenticator: Arc<Authenticator>) {
+/// Periodically reloads the access file, and reports when it becomes invalid or valid again.
+async fn watch_access_file(authenticator: Arc<Authenticator>, node: Node) {
     let clock = Clock::system();
+    let mut was_suspended = false;
     loop {
         clock.sleep(ACCESS_CHECK_INTERVAL).await;
-        authenticator.reload();
+        let is_suspended = authenticator.is_suspended();
+        if is_suspended != was_suspended {
+            let event = if is_suspended { Event::AccessSuspended } else { Event::AccessResumed };
+            node.record(&Scope::default(), event);
+        }
+        was_suspended = is_suspended;
     }
 }
 

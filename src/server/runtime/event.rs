@@ -27,6 +27,10 @@ pub enum Event {
     RequestServed(Box<ServedRequest>),
     /// A WebSocket or MCP message was denied for its caller's credential, permissions or rate limit.
     MessageDenied(ProblemKind, Requester),
+    /// The access file has become invalid, so its keys and tokens are rejected.
+    AccessSuspended,
+    /// The access file is valid again.
+    AccessResumed,
     /// The periodic reading of the TLS certificate's expiry.
     TlsCertificateChecked {
         expires_at: Timestamp,
@@ -321,6 +325,8 @@ impl Event {
             | Self::LeaseExpired
             | Self::LeaseRegained
             | Self::StoreErased
+            | Self::AccessSuspended
+            | Self::AccessResumed
             | Self::TlsCertificateChecked { .. }
             | Self::StoreFailing { .. }
             | Self::StoreRecovered
@@ -401,6 +407,8 @@ impl fmt::Display for Event {
                 write!(f, "request {} {} {}", request.method, request.route, request.status)
             }
             Self::MessageDenied(problem, _) => write!(f, "message_denied {}", problem.code()),
+            Self::AccessSuspended => write!(f, "access_suspended"),
+            Self::AccessResumed => write!(f, "access_resumed"),
             Self::TlsCertificateChecked { expires_at } => write!(f, "tls_expiry {expires_at}"),
             Self::StoreFailing { error } => write!(f, "store_failing {error}"),
             Self::StoreRecovered => write!(f, "store_recovered"),

@@ -56,6 +56,7 @@ const SLOW_ITERATION: Kind =
     Kind::one_off("slow_iteration", "An iteration was unusually slow").warning();
 const STORE_FAILING: Kind = Kind::condition("store_failing", "The store is failing");
 const QUORUM_LOST: Kind = Kind::condition("quorum_lost", "Solutions cannot be certified");
+const ACCESS_SUSPENDED: Kind = Kind::condition("access_suspended", "The access file is invalid");
 const CERTIFICATE_EXPIRING: Kind =
     Kind::condition("tls_certificate_expiring", "The TLS certificate expires soon").warning();
 
@@ -124,6 +125,8 @@ impl Alerts {
             Event::Measured(Measurement::StoreCall { has_failed: true, .. }) => {
                 self.count_repeat(STORE_FAILING);
             }
+            Event::AccessSuspended => raise(ACCESS_SUSPENDED),
+            Event::AccessResumed => resolve(ACCESS_SUSPENDED),
             Event::TlsCertificateChecked { expires_at } => {
                 if expires_at.duration_since(self.clock.wall()) < CERTIFICATE_NOTICE {
                     raise(CERTIFICATE_EXPIRING);

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use percent_encoding::percent_decode_str;
 use prometheus::IntCounter;
 
-use crate::http_client::{self, Redirects, describe_error};
+use crate::http_client::{self, describe_error};
 
 const TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -89,6 +89,11 @@ impl Destination {
         &self.url
     }
 
+    /// Returns whether the URL had a user or a password.
+    pub fn has_credentials(&self) -> bool {
+        self.credentials.is_some()
+    }
+
     /// Posts `body`. Must run on an actix thread.
     ///
     /// # Errors
@@ -99,7 +104,7 @@ impl Destination {
         body: Bytes,
     ) -> Result<(), String> {
         thread_local! {
-            static CLIENT: Client = http_client::build(TIMEOUT, Redirects::Ignore);
+            static CLIENT: Client = http_client::build(TIMEOUT);
         }
         let mut request = CLIENT.with(|client| client.post(&self.url));
         for header in headers {

@@ -14,16 +14,16 @@ use rustls_native_certs::{CertificateResult, load_native_certs};
 
 static AUTHORITIES: LazyLock<CertificateResult> = LazyLock::new(load_native_certs);
 
-/// Whether a client follows redirects.
-#[derive(Debug, Clone, Copy)]
-pub enum Redirects {
-    Follow,
-    Ignore,
+/// Builds a client that waits at most `timeout` for the headers of a response, and follows no
+/// redirects.
+pub fn build(timeout: Duration) -> Client {
+    let connector = Connector::new().rustls_0_23(tls_config());
+    Client::builder().connector(connector).timeout(timeout).disable_redirects().finish()
 }
 
-/// Builds a client that waits at most `timeout` for the headers of a response. It trusts the
-/// certificate authorities that could be read; [`describe_error`] reports the others.
-pub fn build(timeout: Duration, redirects: Redirects) -> Client {
+/// Returns a TLS configuration that trusts the certificate authorities that could be read.
+/// [`describe_error`] reports the others.
+pub fn tls_config() -> Arc<ClientConfig> {
     let mut roots = RootCertStore::empty();
     roots.add_parsable_certificates(AUTHORITIES.certs.iter().cloned());
     let mut tls = ClientConfig::builder_with_provider(Arc::new(default_provider()))
@@ -32,12 +32,7 @@ pub fn build(timeout: Duration, redirects: Redirects) -> Client {
         .with_root_certificates(roots)
         .with_no_client_auth();
     tls.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
-    let connector = Connector::new().rustls_0_23(Arc::new(tls));
-    let builder = Client::builder().connector(connector).timeout(timeout);
-    match redirects {
-        Redirects::Follow => builder.finish(),
-        Redirects::Ignore => builder.disable_redirects().finish(),
-    }
+    Arc::new(tls)
 }
 
 /// Describes a failed request. For a failed TLS handshake, it also says why certificate

@@ -27,6 +27,8 @@ pub(crate) fn classify(event: &Event) -> Option<(Level, &'static str)> {
         Event::LeaseRegained => (Level::INFO, "lease_regained"),
         Event::SessionLost { .. } => (Level::ERROR, "session_lost"),
         Event::NameLost { .. } => (Level::ERROR, "name_lost"),
+        Event::AccessSuspended => (Level::ERROR, "access_suspended"),
+        Event::AccessResumed => (Level::INFO, "access_resumed"),
         Event::MessageDenied(..) => (Level::WARN, "request_denied"),
 
         Event::SubscriberLeft { cause: LeaveReason::Stalled, .. } => {
@@ -157,6 +159,10 @@ pub(crate) fn message(event: &Event) -> String {
         }
         Event::ValidatorsMissing { .. } => "cannot certify the session".to_owned(),
         Event::DrainStarted { sessions } => format!("ending running sessions: {sessions}"),
+        Event::AccessSuspended => {
+            "the access file is invalid, so its keys and tokens are rejected".to_owned()
+        }
+        Event::AccessResumed => "the access file is valid again".to_owned(),
         Event::TlsCertificateChecked { expires_at } => {
             format!("the TLS certificate is valid until {expires_at}")
         }
@@ -218,6 +224,7 @@ pub(crate) fn hint(event: &Event) -> Option<&'static str> {
         Event::QuorumMissed { .. } => "start the missing validators, or fix why they decline",
         Event::ValidatorUnverified { .. } => "use the same --validators file on all nodes",
         Event::ValidatorsMissing { .. } => "start the server with --validators",
+        Event::AccessSuspended => "fix the error that the log has as `access_reload_failed`",
         Event::TlsCertificateChecked { .. } => "replace the files of --tls-cert and --tls-key",
         _ => return None,
     })

@@ -195,7 +195,8 @@ fn streaming_monitoring_and_rate_limits_take_effect() {
         ("per_hour: 10000", "per_hour: 77"),
         ("sessions: 100", "sessions: 1"),
     ];
-    let server = Settings::new(&edits, "").start("");
+    let settings = Settings::new(&edits, "");
+    let server = settings.start("");
 
     let stream = send(&server, "POST /api/v1/solve-stream?time_budget_ms=2000", IDENTITY);
     assert!(stream.header("content-type").unwrap().starts_with("text/event-stream"));
@@ -231,7 +232,8 @@ struct Verification {
 
 /// Starts a server with the edited workflow, and observes requests with these `options`.
 fn observe_verification(edits: &[(&str, &str)], options: Value) -> Verification {
-    let server = Settings::new(edits, "").start("--compression none");
+    let settings = Settings::new(edits, "");
+    let server = settings.start("--compression none");
     let solve =
         |body: &str| Vec::from_iter(send(&server, "POST /api/v1/solve-stream", body).frames());
     let frames = solve(&poisson(30, "jacobi", options.clone()));
@@ -331,7 +333,8 @@ fn authentication_follows_the_workflow_unless_it_is_overridden() {
 fn identity_providers_are_used_only_with_the_integration() {
     let access = "issuers: [{issuer: 'http://127.0.0.1:1', audience: weir, permissions: [read]}]";
     for (value, is_used) in [("integration: true", true), ("integration: false", false)] {
-        let server = Settings::new(&[("integration: true", value)], access).start("");
+        let settings = Settings::new(&[("integration: true", value)], access);
+        let server = settings.start("");
         let metadata = get(server.address, "/.well-known/oauth-protected-resource").text();
         assert_eq!(metadata.contains("127.0.0.1:1\""), is_used, "{metadata}");
     }

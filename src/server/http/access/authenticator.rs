@@ -64,6 +64,8 @@ impl Authentication {
 enum Lookup<'c> {
     Accepted(Identity),
     Rejected(Problem),
+    /// The access file is invalid, so the credential may still be valid.
+    Suspended,
     /// A token that is not in the cache.
     Unverified(&'c str),
 }
@@ -98,9 +100,10 @@ impl Authenticator {
         self.loader.quotas()
     }
 
-    /// Reloads the access file if it has changed.
-    pub fn reload(&self) {
-        self.loader.reload_if_changed();
+    /// Reloads the access file if it has changed, and returns whether its credentials are suspended
+    /// because it is invalid.
+    pub(crate) fn is_suspended(&self) -> bool {
+        self.loader.reload_if_changed().is_suspended
     }
 
     /// Returns whether an issuer or an introspection endpoint is in use.
@@ -119,12 +122,13 @@ impl Authenticator {
     ///
     /// # Errors
     /// 401 if the credential is invalid, 403 if it has no permission, 503 if its issuer is
-    /// unavailable.
+    /// unavailable or the access file is invalid.
     pub async fn identify(&self, credential: &Credential) -> Result<Identity, Problem> {
         let config = self.loader.reload_if_changed();
         let token = match self.look_up(&config, credential).await {
             Lookup::Accepted(identity) => return Ok(identity),
             Lookup::Rejected(problem) => return Err(problem),
+            Lookup::Suspended => return Err(invalid_access_file()),
             Lookup::Unverified(token) => token,
         };
         self.verify_token(&config, token).await.map_err(auth_problem)
@@ -136,7 +140,7 @@ impl Authenticator {
     /// one is always charged to the client's `address`.
     ///
     /// The request is rejected with 401 if the credential is missing or invalid, with 429 if a quota
-    /// is exhausted, and with 503 if the issuer is unavailable.
+    /// is exhausted, and with 503 if the issuer is unavailable or the access file is invalid.
     pub(super) async fn authenticate(
         &self,
         credential: Option<&Credential>,
@@ -156,6 +160,7 @@ impl Authenticator {
                 let charge = self.rate_limits.charge(&address_quotas(limits, address));
                 Authentication::charged(Err(problem), charge)
             }
+            Lookup::Suspended => Authentication::uncharged(Err(invalid_access_file())),
             Lookup::Unverified(token) => self.authenticate_new_token(&config, token, address).await,
         };
 
@@ -205,6 +210,7 @@ impl Authenticator {
     /// Resolves a credential from the link secret, the API keys or the token cache.
     async fn look_up<'c>(&self, config: &AccessConfig, credential: &'c Credential) -> Lookup<'c> {
         let token = match credential {
+            Credential::Link(_) if config.is_suspended => return Lookup::Suspended,
             Credential::Link(text) => return Lookup::from(self.verify_link(config, text)),
             // A WebSocket's `authorize` can have the final newline of a key file.
             Credential::Bearer(token) => token.trim(),
@@ -218,6 +224,9 @@ impl Authenticator {
                 expires_s: None,
                 key: Some(hash),
             });
+        }
+        if config.is_suspended {
+            return Lookup::Suspended;
         }
         if token.starts_with(KEY_PREFIX) {
             return Lookup::Rejected(auth_problem(AuthError::invalid(UNKNOWN_KEY)));
@@ -316,6 +325,13 @@ fn describe_unknown(config: &AccessConfig, token: &str) -> &'static str {
 fn missing_credential() -> Problem {
     Problem::new(ProblemKind::AuthenticationRequired, "the request has no API key or token")
         .with_hint("send `Authorization: Bearer KEY`")
+}
+
+fn invalid_access_file() -> Problem {
+    let detail = "the server's access file is invalid, so no credential can be checked";
+    Problem::new(ProblemKind::AccessFileInvalid, detail)
+        .with_hint("ask the operator to fix the file; the server's log has the error")
+        .with_retry_after(Duration::from_secs(1))
 }
 
 fn auth_problem(error: AuthError) -> Problem {

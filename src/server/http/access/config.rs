@@ -1,16 +1,25 @@
 //! The API keys, token issuers and limits in force, and their reloading from the access file.
+//!
+//! An edit that makes the file invalid may also have revoked a key or lowered a permission, and an
+//! invalid file cannot tell which. All of its credentials are therefore suspended until it is fixed.
 
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, PoisonError, RwLock};
+use std::time::Duration;
 
 use weir_policy::tenant_quota::SharedQuotas;
 use weir_protocol::access_file::{AccessDefaults, AccessFileError, AccessSettings};
 use weir_runtime::clock::Clock;
 use weir_runtime::file_version::FileVersion;
+use weir_runtime::moment::Moment;
 
 use crate::access::rate_limits::RateLimits;
 use crate::access::token_cache::TokenCache;
 use crate::access::tokens::{self, JwtValidator};
+
+/// Time for which the previous settings outlive a valid access file. An editor or `cp` leaves the file
+/// missing or incomplete for a moment, which must not end any stream.
+const REWRITE_GRACE_PERIOD: Duration = Duration::from_secs(2);
 
 /// Where the server gets the credentials that it accepts: an access file, a single API key with all
 /// permissions, or both.
@@ -62,6 +71,8 @@ pub(super) struct AccessConfig {
     pub settings: AccessSettings,
     pub issuers: Vec<Arc<JwtValidator>>,
     pub tokens: TokenCache,
+    /// Whether the access file is invalid, so that `settings` has none of its credentials.
+    pub is_suspended: bool,
 }
 
 impl AccessConfig {
@@ -71,7 +82,18 @@ impl AccessConfig {
             settings.add_admin_key(key);
         }
         let issuers = JwtValidator::for_entries(&settings.issuers);
-        Ok(Self { text, settings, issuers, tokens: TokenCache::new() })
+        Ok(Self { text, settings, issuers, tokens: TokenCache::new(), is_suspended: false })
+    }
+
+    /// Returns a configuration with the same limits, which accepts only the key of `source`.
+    fn suspended(&self, source: &KeySource) -> Self {
+        let mut settings = self.settings.without_credentials();
+        if let Some(key) = &source.key {
+            settings.add_admin_key(key);
+        }
+        // No file matches the empty text, so even the previous contents are parsed again.
+        let text = String::new();
+        Self { text, settings, issuers: vec![], tokens: TokenCache::new(), is_suspended: true }
     }
 
     /// Returns the validator for a JWT that claims to come from a trusted issuer.
@@ -107,6 +129,8 @@ struct ReloadState {
     /// Why the last reload of the access file failed, if it did. Saved so that the same warning is
     /// not logged repeatedly.
     last_error: Option<String>,
+    /// Time of the first failed reload since the file was last valid.
+    invalid_since: Option<Moment>,
 }
 
 impl ConfigLoader {
@@ -126,7 +150,12 @@ impl ConfigLoader {
 
         let quotas = SharedQuotas::default();
         quotas.set(config.settings.quotas.clone());
-        let state = RwLock::new(ReloadState { version: None, config, last_error: None });
+        let state = RwLock::new(ReloadState {
+            version: None,
+            config,
+            last_error: None,
+            invalid_since: None,
+        });
         Ok(Self { source, state, rate_limits, quotas, clock })
     }
 
@@ -135,7 +164,7 @@ impl ConfigLoader {
     }
 
     /// Reloads the access file if it has changed, and returns the configuration in force. If the
-    /// reload fails, that is the previous one.
+    /// reload fails, that is the previous one for [`REWRITE_GRACE_PERIOD`], and then a suspended one.
     pub(super) fn reload_if_changed(&self) -> Arc<AccessConfig> {
         // Ignoring poison is safe: no panic can leave the state partially updated.
         let state = self.state.read().unwrap_or_else(PoisonError::into_inner);
@@ -159,19 +188,21 @@ impl ConfigLoader {
             // An unchanged text keeps its configuration, and so its caches.
             Ok(text) if text == state.config.text => {
                 state.last_error = None;
+                state.invalid_since = None;
                 return Arc::clone(&state.config);
             }
             Ok(text) => AccessConfig::parse(text, &self.source),
             Err(error) => Err(KeySourceError::from(error)),
         };
 
-        let file = file.display();
         match parsed {
             Ok(config) => {
                 state.last_error = None;
+                state.invalid_since = None;
                 tracing::info!(
                     event = "access_reloaded",
-                    "reloaded the access settings from {file}"
+                    "reloaded the access settings from {}",
+                    file.display()
                 );
                 if config.settings.limits != state.config.settings.limits {
                     self.rate_limits.reset();
@@ -179,18 +210,29 @@ impl ConfigLoader {
                 self.quotas.set(config.settings.quotas.clone());
                 state.config = Arc::new(config);
             }
-            Err(error) => {
-                let error = error.to_string();
-                if state.last_error.as_ref() != Some(&error) {
-                    tracing::warn!(
-                        event = "access_reload_failed",
-                        "cannot reload {file}; the previous settings stay active, including any \
-                         removed keys, until the file is fixed: {error}"
-                    );
-                }
-                state.last_error = Some(error);
-            }
+            Err(error) => self.record_failure(&mut state, file, error.to_string()),
         }
         Arc::clone(&state.config)
+    }
+
+    /// Logs a new `error`, and suspends the file's credentials once the grace period has ended.
+    fn record_failure(&self, state: &mut ReloadState, file: &Path, error: String) {
+        if state.last_error.as_ref() != Some(&error) {
+            tracing::warn!(
+                event = "access_reload_failed",
+                "cannot reload {}, so its keys and tokens are rejected until it is fixed: {error}",
+                file.display()
+            );
+        }
+        state.last_error = Some(error);
+
+        let now = self.clock.now();
+        let invalid_since = *state.invalid_since.get_or_insert(now);
+        if now.since(invalid_since) < REWRITE_GRACE_PERIOD {
+            // The grace period must end even if the file does not change again.
+            state.version = None;
+        } else if !state.config.is_suspended {
+            state.config = Arc::new(state.config.suspended(&self.source));
+        }
     }
 }

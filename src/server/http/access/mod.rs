@@ -5,6 +5,7 @@ mod auth_context;
 mod authenticator;
 mod config;
 mod credential;
+mod issuer_client;
 pub mod local_user;
 pub(crate) mod origins;
 mod proxies;
@@ -44,7 +45,7 @@ use weir_policy::ids::{SessionId, SessionName, SystemVersion};
 use weir_policy::names::NameError;
 use weir_protocol::costs::CurrentValues;
 use weir_protocol::problem::{Problem, ProblemKind};
-use weir_protocol::status::Health;
+use weir_protocol::status::{Health, HealthStatus};
 use weir_protocol::stream::frame::{End, EndReason};
 use weir_runtime::event::Event;
 use weir_runtime::measurement::Measurement;
@@ -145,8 +146,21 @@ impl AccessControl {
     /// # Errors
     /// [`NodeError::Stopped`].
     pub(crate) async fn public_health(&self) -> Result<Health, NodeError> {
-        let health = Health::new(self.node.health().await?, self.node.outdated_ms());
+        let health = self.health(&self.node).await?;
         Ok(Health { status: health.status, version: None, node: None })
+    }
+
+    /// Returns the health of a caller's `node`, which is degraded while the access file is invalid.
+    ///
+    /// # Errors
+    /// [`NodeError::Forbidden`], [`NodeError::Stopped`].
+    pub(crate) async fn health(&self, node: &Node) -> Result<Health, NodeError> {
+        let mut health = Health::new(node.health().await?, node.outdated_ms());
+        let is_suspended = self.authenticator.as_deref().is_some_and(Authenticator::is_suspended);
+        if is_suspended && health.status == HealthStatus::Ok {
+            health.status = HealthStatus::Degraded;
+        }
+        Ok(health)
     }
 }
 

@@ -22,7 +22,9 @@ use weir_policy::access::Caller;
 use weir_protocol::access_file::{Grant, Introspection, Issuer};
 use weir_runtime::clock::Clock;
 use weir_runtime::moment::Moment;
-use weir_telemetry::http_client::{self, Redirects, describe_error};
+use weir_telemetry::http_client::describe_error;
+
+use crate::access::issuer_client;
 
 /// Timeout for an HTTP request to a token issuer (identity provider), for its metadata, its signing
 /// keys or a token introspection.
@@ -512,7 +514,7 @@ async fn receive_json<T: DeserializeOwned, S: Stream<Item = Result<Bytes, Payloa
 
 /// Returns this thread's HTTP client, which keeps its connections for reuse.
 fn client() -> Client {
-    thread_local!(static CLIENT: Client = http_client::build(ISSUER_TIMEOUT, Redirects::Follow));
+    thread_local!(static CLIENT: Client = issuer_client::build(ISSUER_TIMEOUT));
     CLIENT.with(Clone::clone)
 }
 

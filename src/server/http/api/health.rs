@@ -74,7 +74,7 @@ async fn health(
     let health = match Access::optional(&request, &control).await? {
         Some(access) => {
             access.authorize()?;
-            Health::new(access.node.health().await?, access.node.outdated_ms())
+            control.health(&access.node).await?
         }
         None => control.public_health().await?,
     };

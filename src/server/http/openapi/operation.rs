@@ -89,7 +89,7 @@ impl<'c> Operation<'c> {
             operation = operation
                 .extension("security", security.into())
                 .problems(&[AuthenticationRequired, InvalidCredentials, InsufficientPermissions])
-                .problems(&[QuotaExceeded, TenantOverQuota, IssuerUnavailable])
+                .problems(&[QuotaExceeded, TenantOverQuota, IssuerUnavailable, AccessFileInvalid])
                 .problems(&[LocalUserOnly, OriginNotAllowed]);
         }
 

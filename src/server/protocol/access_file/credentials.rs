@@ -1,9 +1,10 @@
 //! The sections `keys`, `issuers` and `introspection`, which define who can authenticate.
 
+use core::net::IpAddr;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use serde::Deserialize;
+use serde::{Deserialize, Deserializer};
 use serde_json::Value;
 use weir_policy::access::Caller;
 use weir_policy::quota::Limit;
@@ -19,6 +20,7 @@ const GOOGLE: &str = "https://accounts.google.com";
 #[serde(deny_unknown_fields)]
 pub(super) struct RawKey {
     name: String,
+    #[serde(default, deserialize_with = "null_as_empty")]
     tenant: Option<String>,
     permissions: Vec<String>,
     hash: String,
@@ -31,7 +33,9 @@ pub(super) struct RawKey {
 pub(super) struct RawIssuer {
     issuer: String,
     audience: String,
+    #[serde(default, deserialize_with = "null_as_empty")]
     tenant: Option<String>,
+    #[serde(default, deserialize_with = "null_as_empty")]
     tenant_claim: Option<String>,
     permissions: Vec<String>,
     #[serde(default)]
@@ -44,16 +48,26 @@ pub(super) struct RawIssuer {
 #[serde(deny_unknown_fields)]
 pub(super) struct RawIntrospection {
     url: String,
+    #[serde(default, deserialize_with = "null_as_empty")]
     audience: Option<String>,
     client_id: String,
     client_secret: String,
+    #[serde(default, deserialize_with = "null_as_empty")]
     tenant: Option<String>,
+    #[serde(default, deserialize_with = "null_as_empty")]
     tenant_claim: Option<String>,
     permissions: Vec<String>,
     #[serde(default)]
     default_permissions: Vec<String>,
     #[serde(default)]
     required_claims: BTreeMap<String, Value>,
+}
+
+/// Deserializes a field without a value as the empty string, which is then rejected. A template
+/// leaves `tenant:` if its variable is not set, and that must not select the default tenant.
+fn null_as_empty<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<String>, D::Error> {
+    let text = Option::<String>::deserialize(deserializer)?;
+    Ok(Some(text.unwrap_or_default()))
 }
 
 impl RawKey {
@@ -139,9 +153,24 @@ impl RawIntrospection {
 }
 
 fn check_url(path: &str, url: &str) -> Result<(), AccessFileError> {
-    if url.starts_with("https://") || url.starts_with("http://") {
+    if is_secure_url(url) {
         Ok(())
     } else {
-        Err(invalid_value(path, "a URL that starts with https://", url))
+        Err(invalid_value(path, "a URL that starts with https://, or http:// for localhost", url))
     }
+}
+
+/// Returns whether `url` uses HTTPS, or HTTP with a loopback host. At any other URL of an identity
+/// provider, an attacker on the network could read tokens, or supply the keys that verify them.
+pub fn is_secure_url(url: &str) -> bool {
+    let Some(after_scheme) = url.strip_prefix("http://") else {
+        return url.starts_with("https://");
+    };
+    let authority = after_scheme.split('/').next().unwrap_or_default();
+    let host = match authority.rsplit_once(':') {
+        Some((host, port)) if port.parse::<u16>().is_ok() => host,
+        Some(_) | None => authority,
+    };
+    let address = host.trim_matches(['[', ']']).parse::<IpAddr>();
+    host == "localhost" || address.is_ok_and(|address| address.is_loopback())
 }

@@ -39,6 +39,11 @@ impl RawGrant {
             let expected = "either `tenant` or `tenant_claim`";
             return Err(invalid_value(path, expected, "both"));
         }
+        for (field, value) in [("tenant_claim", &self.tenant_claim), ("audience", &self.audience)] {
+            if value.as_deref() == Some("") {
+                return Err(invalid_value(&format!("{path}.{field}"), "a non-empty name", "none"));
+            }
+        }
 
         let permissions = parse_permissions(path, &self.permissions)?;
         let parse_default = |name: &String| {

@@ -12,6 +12,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 
+pub use credentials::is_secure_url;
 use credentials::{RawIntrospection, RawIssuer, RawKey};
 pub use grant::Grant;
 use limits::{RawLimits, RawQuotaTable};
@@ -184,6 +185,12 @@ impl AccessSettings {
     /// caller could authenticate.
     pub fn has_no_credentials(&self) -> bool {
         self.keys.is_empty() && self.issuers.is_empty() && self.introspection.is_none()
+    }
+
+    /// Returns the same limits and quotas without any API key, issuer or introspection endpoint.
+    #[must_use]
+    pub fn without_credentials(&self) -> Self {
+        Self { limits: self.limits, quotas: self.quotas.clone(), ..Self::default() }
     }
 
     /// Adds an API key with the `admin` permission, under the name `WEIR_KEY`.

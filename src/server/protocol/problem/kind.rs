@@ -206,6 +206,9 @@ problem_kinds! {
     IssuerUnavailable, "issuer-unavailable", 503, Unavailable, "Token issuer unavailable":
         "The server cannot validate the token because its issuer is not responding. Retry after \
          the `Retry-After` interval.";
+    AccessFileInvalid, "access-file-invalid", 503, Unavailable, "Access file invalid":
+        "The server's access file has become invalid or unreadable, so its keys and tokens are \
+         rejected until the operator fixes it. Retry after the `Retry-After` interval.";
     OriginNotAllowed, "origin-not-allowed", 403, Forbidden, "Origin not allowed":
         "The request came from a web page whose origin is not allowed to use this server. Ask the \
          operator to allow it with `--cors-origin`.";

@@ -49,8 +49,8 @@ pub struct Health {
 #[serde(rename_all = "snake_case")]
 pub enum HealthStatus {
     Ok,
-    /// The server accepts sessions, but the store is failing, or holds unreadable sessions or damaged
-    /// feeds.
+    /// The server accepts sessions, but the store is failing or holds unreadable sessions or damaged
+    /// feeds, or the access file is invalid.
     Degraded,
     /// The server's lease has expired, so it serves none of its persisted sessions.
     LeaseExpired,

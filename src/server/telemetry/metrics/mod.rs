@@ -116,6 +116,8 @@ impl Metrics {
             | Event::QuorumRecovered { .. }
             | Event::ValidatorUnverified { .. }
             | Event::ValidatorsMissing { .. }
+            | Event::AccessSuspended
+            | Event::AccessResumed
             | Event::LedgerFailed { .. } => {}
         }
     }

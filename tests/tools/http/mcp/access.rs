@@ -105,13 +105,13 @@ fn tools_are_rate_limited_like_their_endpoints() {
 #[test]
 fn challenge_leads_to_the_issuer_if_there_is_one() {
     const METADATA: &str = "/.well-known/oauth-protected-resource";
-    let keys_only = AuthServer::start(&[&ApiKey::new("agent", "north", "read")], UNLIMITED).inner;
-    let response = post(&keys_only.url("/mcp"), LIST, &[]);
+    let keys_only = AuthServer::start(&[&ApiKey::new("agent", "north", "read")], UNLIMITED);
+    let response = post(&keys_only.inner.url("/mcp"), LIST, &[]);
     assert!(
         response.starts_with("HTTP/1.1 401") && !response.contains("resource_metadata"),
         "{response}"
     );
-    assert_eq!(get(keys_only.address, METADATA).status, 404);
+    assert_eq!(get(keys_only.inner.address, METADATA).status, 404);
 
     let provider = OpenIdProvider::start();
     let issuers = format!(

@@ -123,6 +123,8 @@ fn token_needs_a_subject_and_its_tenant_claim() {
 fn entry_that_cannot_mean_what_it_says_is_rejected() {
     let issuer = "https://login.example";
     for (fields, path) in [
+        ("tenant: ", "tenant"),
+        ("tenant_claim: ", "tenant_claim"),
         ("default_permissions: [solve]", "default_permissions"),
         ("required_claims: {sub: []}", "required_claims.sub"),
         ("required_claims: {sub: null}", "required_claims.sub"),

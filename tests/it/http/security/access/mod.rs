@@ -2,6 +2,8 @@
 
 mod disclosure;
 mod grants;
+mod invalid_file;
+mod issuer_urls;
 mod local_user;
 mod operations;
 mod startup;
