@@ -24,7 +24,8 @@ pub(crate) struct MonitoringArguments {
     /// and password in WEIR_ALERTMANAGER
     #[arg(long, value_name = "URL", env = "WEIR_ALERTMANAGER", hide_env_values = true)]
     alertmanager: Option<String>,
-    /// OpenTelemetry collector to send traces to, with OTLP over HTTP, such as http://HOST:4318
+    /// OpenTelemetry collector to send traces to, with OTLP over HTTP, such as http://HOST:4318.
+    /// Pass a URL with a user and password in OTEL_EXPORTER_OTLP_ENDPOINT
     #[arg(long, value_name = "URL", env = "OTEL_EXPORTER_OTLP_ENDPOINT", hide_env_values = true)]
     otlp_endpoint: Option<String>,
     /// Whether to send traces, if there is a collector
@@ -66,6 +67,14 @@ impl MonitoringArguments {
             errln!("weir: {error}");
             ExitCode::from(2)
         };
+        reject_credentials("--alertmanager", "WEIR_ALERTMANAGER", self.alertmanager.as_deref())
+            .map_err(report)?;
+        reject_credentials(
+            "--otlp-endpoint",
+            "OTEL_EXPORTER_OTLP_ENDPOINT",
+            self.otlp_endpoint.as_deref(),
+        )
+        .map_err(report)?;
         let alertmanager = self.alertmanager().map_err(report)?;
         let traces = self.traces().map_err(report)?;
 
@@ -127,6 +136,19 @@ impl MonitoringArguments {
         let exporter = TraceExporter::new(destination, service_name);
         exporter.map(Some).map_err(|error| format!("cannot export traces: {error}"))
     }
+}
+
+/// Rejects a `url` with credentials that comes from `flag`, rather than from its variable `name`.
+fn reject_credentials(flag: &str, name: &str, url: Option<&str>) -> Result<(), String> {
+    let from_flag = url.filter(|url| variable(name).as_deref() != Some(url));
+    let destination = from_flag.and_then(|url| Destination::parse(url, "").ok());
+    if destination.is_some_and(|destination| destination.has_credentials()) {
+        return Err(format!(
+            "the URL of {flag} has credentials, and every account of the machine can read the \
+             arguments of a process\nhint: pass the URL in the environment variable {name}"
+        ));
+    }
+    Ok(())
 }
 
 /// Returns the default name of the server. Where it can, this is the

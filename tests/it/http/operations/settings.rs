@@ -47,11 +47,42 @@ fn unknown_limit_is_rejected() {
 }
 
 #[test]
+fn misspelled_variable_is_rejected_without_its_value() {
+    for (name, intended) in [
+        ("WEIR_KEYS", "WEIR_KEY?"),
+        ("WEIR_ACESS", "WEIR_ACCESS?"),
+        ("WEIR_AGENT", "WEIR_AGENTS?"),
+        ("WEIR_AGENTS_FILE", "WEIR_AGENTS?"),
+        ("WEIR_STORE_URL", "WEIR_STORE?"),
+    ] {
+        let (code, log) = serve(&[], &[(name, "hunter2")]);
+        assert!(code == 2 && log.contains(intended) && !log.contains("hunter2"), "{log}");
+    }
+}
+
+#[test]
 fn other_unknown_variable_is_logged_without_its_value() {
-    let (code, log) = serve(&[], &[("WEIR_KEYS", "hunter2"), ("WEIR_PORT", "4000")]);
+    let unknown = ["WEIR_VERSION", "WEIR_PORT", "WEIR_STORE_DIR"].map(|name| (name, "hunter2"));
+    // A script may have derived this setting from its own `WEIR_STORE_DIR`.
+    let (code, log) = serve(&[], &[&unknown[..], &[("WEIR_STORE", "none")]].concat());
     assert_eq!(code, 0, "{log}");
-    assert!(log.contains("WEIR_KEYS") && log.contains("WEIR_PORT"), "{log}");
+    assert!(unknown.iter().all(|(name, _)| log.contains(name)), "{log}");
     assert!(!log.contains("hunter2"), "{log}");
+}
+
+#[test]
+fn monitoring_password_is_accepted_only_from_the_environment() {
+    let collector = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let url = format!("http://me:hunter2@{}", collector.local_addr().unwrap());
+    for (flag, name) in [
+        ("--alertmanager", "WEIR_ALERTMANAGER"),
+        ("--otlp-endpoint", "OTEL_EXPORTER_OTLP_ENDPOINT"),
+    ] {
+        let (code, log) = serve(&[flag, &url], &[]);
+        assert!(code == 2 && log.contains(name) && !log.contains("hunter2"), "{log}");
+        let (code, log) = serve(&[], &[(name, &url)]);
+        assert_eq!(code, 0, "{log}");
+    }
 }
 
 #[test]
@@ -66,6 +97,7 @@ fn variables_of_kubernetes_and_of_the_clients_are_accepted() {
         "WEIR_URL",
         "WEIR_CACHE",
         "WEIR_PATCH",
+        "WEIR_BIN",
         "WEIR_MAX_SESSIONS",
     ];
     let (code, log) = serve(&[], &names.map(|name| (name, "1")));
