@@ -37,9 +37,6 @@ use crate::tool::{Call, Effect, Outcome, Tool};
 const NO_TIMEOUT: Duration = Duration::from_secs(365 * 24 * 3_600);
 const CERTIFICATE_TIMEOUT: Duration = Duration::from_secs(30);
 
-const ALREADY_UPDATED: &str = "the session already existed and has been updated, so x does NOT \
-    solve the given system; use another `session_id` for that";
-
 pub(crate) const TOOL: Tool = Tool {
     name: "sublinear_solver_stream",
     title: "Solve a linear system",
@@ -107,7 +104,9 @@ async fn run(mut call: Call) -> Outcome {
     summary.add_selected_outputs(&access.node, session, &selection).await?;
     summary.add_main_outputs(&access.node, session).await;
     if has_system && summary.system_version.0 > 0 {
-        summary.warnings.push(ALREADY_UPDATED.to_owned());
+        // Even a new session stays, because it has the updates of another client.
+        unfinished.keep();
+        return Err(already_updated().into());
     }
 
     let verifies_by_default = access.defaults.options.stream.verification_enabled;
@@ -125,6 +124,15 @@ async fn run(mut call: Call) -> Outcome {
     unfinished.keep();
     let solved = Solved { summary, reason: shorten(&history.reason), verification, certificate };
     Ok(Output::new(describe(&solved), &solved))
+}
+
+fn already_updated() -> Problem {
+    let detail = "the session has been updated or restored since it was created, so its x may not \
+                  solve the given system";
+    Problem::new(ProblemKind::SessionExists, detail).with_hint(
+        "use another `session_id` to solve this system, or give only `session_id` for the \
+         session's current one",
+    )
 }
 
 /// Deletes a session when it is dropped, so that a call that fails or is cancelled leaves nothing.

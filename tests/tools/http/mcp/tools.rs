@@ -155,14 +155,15 @@ fn session_is_solved_updated_analyzed_listed_and_deleted() {
 }
 
 #[test]
-fn repeated_solve_warns_that_its_session_has_been_updated() {
+fn repeated_solve_fails_once_its_session_has_been_updated() {
     let mut client = Client::stdio(ROOT);
     let system = small_system(json!({ "session_id": "s" }));
     client.ok(SOLVE, system.clone());
     assert_eq!(client.ok(SOLVE, system.clone())["warnings"], json!([]));
     let change = json!({ "indices": [0], "values": [1] });
     client.ok("update_session", json!({ "session_id": "s", "delta_costs": change }));
-    assert!(client.ok(SOLVE, system)["warnings"][0].as_str().unwrap().contains("has been updated"));
+    client.fails(SOLVE, system, &["has been updated", "`session_id`"]);
+    assert_eq!(client.ok(SOLVE, json!({ "session_id": "s" }))["system_version"], 1);
 }
 
 #[test]
