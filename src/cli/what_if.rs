@@ -84,11 +84,18 @@ fn screen(arguments: &WhatIfArguments, format: OutputFormat) -> Result<ExitCode,
     let cancel = CancelToken::default();
     let start = clock.now();
     let (matrix, b) = system.into_parts();
+    let is_unloaded = b.iter().all(|entry| *entry == 0.0);
     let what_if = WhatIf::new(matrix, b, network, &Options::default(), &cancel)
         .map_err(|error| format!("{error:#}"))?;
     let base = what_if.base(&OutputSelection::All).map_err(|error| format!("{error:#}"))?;
     let warnings = warnings(what_if.network(), &base, &request.report);
     let is_counted = request.report == Report::Limits && base.iter().any(has_limit);
+    let is_zero = |output: &OutputValue| output.value.is_none_or(|value| value == 0.0);
+    if is_counted && is_unloaded && arguments.cases.is_none() && base.iter().all(is_zero) {
+        let message = "all injections are 0, so no outage can overload an edge; set them with \
+                       --inject or in `vector`";
+        return Err(message.to_owned());
+    }
 
     let name = SessionName::new("local").expect("this name is valid");
     let mut screening =

@@ -362,7 +362,8 @@ fn command_reports_what_it_could_not_check() {
     for (arguments, code, expected) in [
         ("what-if limit.csv --inject b=-1", 2, "--ground"),
         ("what-if limit.csv --ground a --inject d=-1", 1, "1 undetermined output"),
-        ("what-if limit.csv --ground a --ground c", 0, "all injections are 0"),
+        ("what-if limit.csv --ground a --ground c", 2, "all injections are 0"),
+        ("what-if limit.csv --ground a --ground c --cases all.json", 0, "all injections are 0"),
         (&format!("{valid_command} --cases all.json"), 0, "violations not counted"),
         ("what-if length.csv --ground a --inject b=-9", 0, "no edge or output has a limit"),
         ("what-if length.csv --ground a --inject b=-9", 0, "`length`"),
