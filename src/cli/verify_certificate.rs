@@ -166,12 +166,15 @@ fn read_certificate(path: &Path) -> Result<Option<Certificate>, String> {
     let text = fs::read(path).map_err(io_error_at(path))?;
     match Certificate::from_json(&text) {
         Err(ReadError::NotCertified) => Ok(None),
+        Err(ReadError::Malformed(error)) => Err(with_path(path)(format!(
+            "{error}; expected a certificate in JSON, as the server has sent it"
+        ))),
         read => read.map(Some).map_err(with_path(path)),
     }
 }
 
 fn read_matrix(path: &Path) -> Result<CsrMatrix, String> {
-    if path.extension().is_none_or(|extension| extension != "json") {
+    if path.extension().is_none_or(|extension| !extension.eq_ignore_ascii_case("json")) {
         let (matrix, _) = read_matrix_file(path).map_err(|error| error.to_string())?.into_parts();
         return Ok(matrix);
     }

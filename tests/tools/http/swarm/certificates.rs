@@ -56,10 +56,12 @@ fn certificate_verifies_offline_and_both_verifiers_detect_tampering() {
     drop((nodes, redis));
 
     write_operands(&dir, &response["certificate"]);
+    dir.write("ROWS.JSON", std::fs::read_to_string(dir.path().join("rows.json")).unwrap());
     dir.write("altered.json", response.to_string().replace("käse", "wurst"));
     for (args, code, text) in [
         ("answer.json --matrix request.json --vector request.json", 0, "vector      matches"),
         ("answer.json --matrix rows.json --solution x.bin", 0, "matrix      matches"),
+        ("answer.json --matrix ROWS.JSON", 0, "matrix      matches"),
         ("answer.json --vector x.bin", 1, "the vector does not match"),
         ("answer.json --matrix wrong.json", 2, "/matrix/1"),
         ("altered.json", 1, "was modified"),
