@@ -81,7 +81,7 @@ impl FileRoot {
 
         let (system, source) =
             read_system(&matrix, vector.as_deref()).map_err(|error| invalid(error.to_string()))?;
-        let RequestOptions { solve, stream, mut warnings } = options;
+        let RequestOptions { solve, stream, mut warnings, missing_b: _ } = options;
         if source == BSource::Ones {
             let detail = "no right-hand side was found, so b is all ones; pass `b_file`".to_owned();
             warnings.push(Warning { pointer: String::new(), detail });

@@ -138,6 +138,19 @@ fn every_matrix_format_yields_the_same_system() {
     }
 }
 
+#[test]
+fn format_that_contradicts_the_arrays_is_rejected() {
+    let compressed_rows =
+        r#"{"values": [4, 1, 3], "col_indices": [0, 1, 1], "row_pointers": [0, 2, 3]}"#;
+    for (format, data) in
+        [("csc", compressed_rows), ("csc", "[4, 0, 1, 3]"), ("column-major", "[4, 0, 1, 3]")]
+    {
+        let matrix = format!(r#"{{"rows": 2, "cols": 2, "format": "{format}", "data": {data}}}"#);
+        let body = request_with_matrix(&matrix);
+        assert_problem(&body, ProblemKind::InvalidRequest, &["/matrix/format"]);
+    }
+}
+
 /// Asserts that `body` is rejected with `kind`, and that its field errors have exactly these JSON
 /// `pointers`.
 fn assert_problem(body: &str, kind: ProblemKind, pointers: &[&str]) {

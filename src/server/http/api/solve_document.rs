@@ -31,7 +31,17 @@ struct SolveSummary {
 
 /// Turns off the options that keep a session live, with a warning, because the response describes a
 /// single solve.
-pub(crate) fn disable_live(mut prepared: PreparedSession) -> PreparedSession {
+///
+/// # Errors
+/// Rejects `persistent`, because the client would rely on a session that is not stored.
+pub(crate) fn disable_live(mut prepared: PreparedSession) -> Result<PreparedSession, Problem> {
+    if prepared.stream.persistent {
+        let detail = "`persistent` needs a live session, but `Accept: application/json` solves the \
+                      system only once";
+        return Err(Problem::new(ProblemKind::InvalidRequest, detail)
+            .with_hint("create the session with `POST /api/v1/sessions`, or omit `persistent`"));
+    }
+
     // The document has all of `x` or none of it.
     let follow = prepared.stream.follow.take();
     if matches!(follow, Some(Follow::Entries(_) | Follow::Labeled { .. } | Follow::Progress)) {
@@ -43,13 +53,10 @@ pub(crate) fn disable_live(mut prepared: PreparedSession) -> PreparedSession {
 
     if std::mem::take(&mut prepared.stream.live) {
         let follows_feeds = !std::mem::take(&mut prepared.stream.feeds).is_empty();
-        let is_persistent = std::mem::take(&mut prepared.stream.persistent);
         let is_swarm = std::mem::take(&mut prepared.stream.swarm_enabled);
 
         let option = if is_swarm {
             "swarm_enabled"
-        } else if is_persistent {
-            "persistent"
         } else if follows_feeds {
             "feeds"
         } else {
@@ -62,7 +69,7 @@ pub(crate) fn disable_live(mut prepared: PreparedSession) -> PreparedSession {
                 .to_owned(),
         });
     }
-    prepared
+    Ok(prepared)
 }
 
 /// Waits for the solve to end and responds with its result. The solve is cancelled if the client

@@ -54,6 +54,10 @@ pub const SOLVE: Endpoint = Endpoint {
 /// Adds the body, options and problems of a request that creates a session to an OpenAPI operation.
 pub(crate) fn describe_system(operation: Operation<'_>) -> Operation<'_> {
     use ProblemKind::*;
+    let file = json!({ "type": "string", "description": "A square matrix; `b` is all ones." });
+    let operation = operation
+        .body("text/x-matrix-market", file)
+        .body_example("text/x-matrix-market", SystemUpload::EXAMPLE_MATRIX);
     describe_files(operation)
         .query::<Options>()
         .typed_body::<SolveBody>("application/json")
@@ -63,17 +67,14 @@ pub(crate) fn describe_system(operation: Operation<'_>) -> Operation<'_> {
         .problems(&[OutcomeUnknown])
 }
 
-/// Adds the bodies that upload a system as files to an OpenAPI operation.
+/// Adds the bodies that can upload both `A` and `b` as files to an OpenAPI operation.
 pub(crate) fn describe_files(operation: Operation<'_>) -> Operation<'_> {
-    let file = json!({ "type": "string", "description": "A square matrix; `b` is all ones." });
     let parts = json!({ "matrix": SystemUpload::EXAMPLE_MATRIX, "vector": "1\n2\n3\n" });
     let archive = json!({
         "type": "string", "format": "binary",
         "description": "A matrix written by `scipy.sparse.save_npz`, optionally with an array `b`.",
     });
     operation
-        .body("text/x-matrix-market", file)
-        .body_example("text/x-matrix-market", SystemUpload::EXAMPLE_MATRIX)
         .body("application/x-npz", archive)
         .typed_body::<SystemUpload>("multipart/form-data")
         .body_example("multipart/form-data", parts)
@@ -97,7 +98,7 @@ async fn solve_stream(
     let prepared = access.decoder.read_session(&request, payload, &query(&request)).await?;
     access.revalidate().await?;
 
-    let prepared = if format.is_some() { prepared } else { disable_live(prepared) };
+    let prepared = if format.is_some() { prepared } else { disable_live(prepared)? };
     let has_own_limit = prepared.solver.options().max_memory_bytes
         != access.defaults.options.solve.max_memory_bytes;
     let name = prepared.stream.name;

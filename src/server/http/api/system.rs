@@ -87,7 +87,7 @@ pub(crate) const REPLACE_SYSTEM: Endpoint = Endpoint {
                 "Replaces `A` and `b` of a live session with a system of any size and pattern. \
                  The session keeps its options and subscribers, and starts from its current `x`, \
                  truncated or padded with zeros. A replacement is ordered and acknowledged like \
-                 an update. If it is rejected, the session is unchanged.",
+                 an update, and must include `b`. If it is rejected, the session is unchanged.",
             )
             .query::<WriteParams>()
             .typed_body::<ReplacementBody>("application/json")

@@ -74,7 +74,7 @@ impl SolveRequest {
     /// Creates a request without a network or an initial guess.
     pub(crate) fn new(matrix: MatrixRequest, vector: Vec<f64>, options: RequestOptions) -> Self {
         let MatrixRequest { rows, cols, arrays, pointers } = matrix;
-        let RequestOptions { solve: options, stream, warnings } = options;
+        let RequestOptions { solve: options, stream, warnings, missing_b: _ } = options;
         Self {
             rows,
             cols,

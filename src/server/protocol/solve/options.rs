@@ -251,7 +251,17 @@ fn initial_cursors(feeds: Vec<FeedName>) -> Vec<FeedCursor> {
 pub struct RequestOptions {
     pub solve: weir_solver::Options,
     pub stream: StreamOptions,
+    pub missing_b: MissingB,
     pub warnings: Vec<Warning>,
+}
+
+/// What happens to a matrix file that comes without a right-hand side.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum MissingB {
+    /// `b` is all ones, with a warning.
+    Ones,
+    /// The request is rejected, because a default would overwrite the `b` of a session.
+    Rejected,
 }
 
 impl Default for RequestOptions {
@@ -265,6 +275,7 @@ impl Default for RequestOptions {
                 ..weir_solver::Options::default()
             },
             stream: StreamOptions::default(),
+            missing_b: MissingB::Ones,
             warnings: vec![],
         }
     }

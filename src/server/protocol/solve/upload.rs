@@ -12,7 +12,7 @@ use crate::json::schema::non_null;
 use crate::problem::warning::Warning;
 use crate::problem::{Problem, ProblemEntry, ProblemKind};
 use crate::solve::matrix::{MatrixPointers, MatrixRequest};
-use crate::solve::options::{Options, RequestOptions};
+use crate::solve::options::{MissingB, Options, RequestOptions};
 use crate::solve::{SolveRequest, invalid_system};
 
 /// A linear system as uploaded files: `matrix` and `vector`, or the resistor network that `edges`,
@@ -51,8 +51,8 @@ impl SystemUpload {
 
 impl SolveRequest {
     /// Parses a matrix file and an optional right-hand side file, in time linear in their size.
-    /// Without `vector`, `b` is taken from the matrix file if it has one, and otherwise defaults to
-    /// all ones with a warning.
+    /// Without `vector`, `b` is taken from the matrix file if it has one, and otherwise follows
+    /// [`RequestOptions::missing_b`].
     ///
     /// # Errors
     /// Returns a problem that names the file and the location of the error.
@@ -76,6 +76,13 @@ impl SolveRequest {
                 matrix_file::read_b(vector, rows).map_err(|error| file_problem("vector", &error))?
             }
             (None, Some(b)) => b,
+            (None, None) if options.missing_b == MissingB::Rejected => {
+                let detail = "the matrix has no right-hand side, and a replacement sets both `A` \
+                              and `b`";
+                return Err(Problem::new(ProblemKind::InvalidSystem, detail).with_hint(
+                    "send a form with the parts `matrix` and `vector`, or an archive with `b`",
+                ));
+            }
             (None, None) => {
                 let detail = "no right-hand side was provided; using a vector of ones".to_owned();
                 options.warnings.push(Warning { pointer: String::new(), detail });

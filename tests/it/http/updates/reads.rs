@@ -288,6 +288,8 @@ fn solve_returns_a_solution_or_a_problem_as_a_single_document() {
         assert_eq!(warnings[0]["pointer"], format!("/options/{option}"));
         assert_eq!(warnings[1], json!(null));
     }
+    let persistent = solve(&server, &dominant.replace("live", "persistent"));
+    assert_eq!(persistent["type"], "/problems/invalid-request", "{persistent}");
 
     // The diagonal is positive but the eigenvalues are 3 and -1, so only the iteration detects that
     // the matrix is indefinite.

@@ -58,7 +58,7 @@ fn json_system_round_trips_bit_for_bit() {
 }
 
 #[test]
-fn replacement_accepts_files_and_warns_of_ignored_options() {
+fn replacement_accepts_files_with_b_and_warns_of_ignored_options() {
     let server = TestServer::start();
     let session = open(server.address, "", &diagonal(&[1.0]));
     let line = format!("PUT {session}/system");
@@ -68,8 +68,11 @@ fn replacement_accepts_files_and_warns_of_ignored_options() {
     assert_eq!(post_form(&server, &line, &parts).json()["warnings"][0]["pointer"], "/options");
     assert_solution(server.address, &session, &[3.0, 2.0]);
     let headers = [("content-type", "text/x-matrix-market"), ("content-encoding", "gzip")];
-    assert_eq!(request(server.address, &line, &headers, &gzip(matrix)).status, 200);
-    assert_solution(server.address, &session, &[0.5, 0.25]);
+    let bare_file = request(server.address, &line, &headers, &gzip(matrix));
+    for without_b in [bare_file, post_form(&server, &line, &parts[..1])] {
+        assert_eq!(without_b.json()["type"], "/problems/invalid-system");
+    }
+    assert_solution(server.address, &session, &[3.0, 2.0]);
 }
 
 #[test]

@@ -23,7 +23,7 @@ use weir_policy::request_memory::{Purpose, Reservation};
 use weir_protocol::parse::Query;
 use weir_protocol::problem::{Problem, ProblemKind};
 use weir_protocol::queries::system::ReplacementRequest;
-use weir_protocol::solve::options::RequestOptions;
+use weir_protocol::solve::options::{MissingB, RequestOptions};
 use weir_protocol::storage::backup::{MAX_BYTES_PER_VALUE, USUAL_BYTES_PER_VALUE, import_bytes};
 use weir_session::prepared::PreparedSession;
 
@@ -129,7 +129,8 @@ impl RequestDecoder {
             RawRequest::Json(text, _) => ReplacementRequest::from_json(&text),
             files => Ok(files.decode()?.assemble()?.into()),
         };
-        self.read_system(request, payload, format, RequestOptions::default(), prepare).await
+        let options = RequestOptions { missing_b: MissingB::Rejected, ..RequestOptions::default() };
+        self.read_system(request, payload, format, options, prepare).await
     }
 
     /// Reads an exported session, and runs `prepare` on the blocking pool. Hold the reservation until

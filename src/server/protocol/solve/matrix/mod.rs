@@ -16,7 +16,6 @@ use crate::json::FieldError;
 use crate::json::schema::non_null;
 use crate::parse::{Findings, Numbers};
 
-const FORMATS: [&str; 4] = ["csr", "csc", "coo", "dense"];
 const EXPECTED_ARRAYS: &str = "`values` with `row_indices` and `col_pointers` (CSC), with `col_indices` and `row_pointers` \
      (CSR) or with `row_indices` and `col_indices` (COO), or dense rows";
 
@@ -94,8 +93,8 @@ struct MatrixObject {
     #[schemars(transform = non_null)]
     cols: Option<u32>,
     nnz: Option<u64>,
-    /// The storage format: `csr`, `csc`, `coo` or `dense`. If it does not match the arrays, it is
-    /// ignored with a warning.
+    /// The storage format: `csr`, `csc`, `coo` or `dense`. It must match the arrays, except that
+    /// `csr` with the arrays of CSC is read as CSC, with a warning.
     format: Option<String>,
     data: ArrayOr<Values, DataArrays>,
 }
@@ -275,12 +274,18 @@ impl MatrixRequest {
         if declared.eq_ignore_ascii_case(format) {
             return;
         }
-        let is_known = FORMATS.iter().any(|format| declared.eq_ignore_ascii_case(format));
-        let reason = if is_known { "does not match the arrays" } else { "is not a known format" };
-        let detail = format!(
-            "`{declared:.20}` {reason}; the matrix was read as {description}, based on the array names"
-        );
-        findings.warn("/matrix/format", detail);
+        // The specification's requests have this mismatch. Any other one, such as `csc` over dense
+        // values, can mean that the client has the transpose in mind.
+        if format == "csc" && declared.eq_ignore_ascii_case("csr") {
+            let detail = format!(
+                "`{declared}` does not match the arrays; the matrix was read as {description}, \
+                 based on the array names"
+            );
+            findings.warn("/matrix/format", detail);
+        } else {
+            let expected = format!("`{format}`, because the arrays are {description}");
+            findings.reject("/matrix/format", expected, format!("`{declared:.20}`"));
+        }
     }
 
     fn check_nnz(&self, declared: u64, findings: &mut Findings) {
