@@ -36,6 +36,7 @@ mod memory;
 mod output;
 mod replay;
 mod report;
+mod secret_url;
 mod serve;
 mod simulate;
 mod solve;

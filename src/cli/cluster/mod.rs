@@ -21,6 +21,7 @@ use crate::cli::duration::parse_lease;
 use crate::cli::keygen::{
     io_error_at, load_or_create_validator, read_validators, write_validators,
 };
+use crate::cli::secret_url;
 use crate::cli::serve::{StopSignals, default_folder};
 
 /// File name of the validator list. The validators' signing keys are in the directory `KEY_DIR`.
@@ -83,6 +84,7 @@ async fn start_and_supervise(arguments: &ClusterArguments) -> Result<(), ExitCod
         errln!("weir: {error}");
         ExitCode::from(2)
     };
+    secret_url::check("--store", "WEIR_STORE", arguments.store.as_deref()).map_err(report)?;
     let keys = arguments.validators.then(|| ensure_validators(arguments.nodes));
     let keys = keys.transpose().map_err(report)?.unwrap_or_default();
     let store = open_store(arguments).await.map_err(report)?;

@@ -11,6 +11,8 @@ use tracing_appender::non_blocking::WorkerGuard;
 use weir_http::server::PathAlias;
 use weir_telemetry::{Destination, LogFormat, LogWriter, TelemetryConfig, TraceExporter};
 
+use crate::cli::secret_url;
+
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Monitoring")]
 pub(crate) struct MonitoringArguments {
@@ -67,9 +69,9 @@ impl MonitoringArguments {
             errln!("weir: {error}");
             ExitCode::from(2)
         };
-        reject_credentials("--alertmanager", "WEIR_ALERTMANAGER", self.alertmanager.as_deref())
+        secret_url::check("--alertmanager", "WEIR_ALERTMANAGER", self.alertmanager.as_deref())
             .map_err(report)?;
-        reject_credentials(
+        secret_url::check(
             "--otlp-endpoint",
             "OTEL_EXPORTER_OTLP_ENDPOINT",
             self.otlp_endpoint.as_deref(),
@@ -136,19 +138,6 @@ impl MonitoringArguments {
         let exporter = TraceExporter::new(destination, service_name);
         exporter.map(Some).map_err(|error| format!("cannot export traces: {error}"))
     }
-}
-
-/// Rejects a `url` with credentials that comes from `flag`, rather than from its variable `name`.
-fn reject_credentials(flag: &str, name: &str, url: Option<&str>) -> Result<(), String> {
-    let from_flag = url.filter(|url| variable(name).as_deref() != Some(url));
-    let destination = from_flag.and_then(|url| Destination::parse(url, "").ok());
-    if destination.is_some_and(|destination| destination.has_credentials()) {
-        return Err(format!(
-            "the URL of {flag} has credentials, and every account of the machine can read the \
-             arguments of a process\nhint: pass the URL in the environment variable {name}"
-        ));
-    }
-    Ok(())
 }
 
 /// Returns the default name of the server. Where it can, this is the

@@ -19,6 +19,7 @@ use weir_runtime::storage::{Storage, StorageError};
 
 use crate::cli::address::parse_reachable;
 use crate::cli::duration::{parse_lease, parse_limit};
+use crate::cli::secret_url;
 use crate::cli::serve::default_store::DefaultStore;
 
 #[derive(Debug, Args)]
@@ -113,6 +114,11 @@ impl PersistenceArguments {
         max_duration: Duration,
     ) -> Result<Option<Box<dyn Storage>>, OpenError> {
         let Some(store) = &self.store else { return open_default_folder(default_store).map(Some) };
+
+        secret_url::check("--store", "WEIR_STORE", store.to_str()).map_err(|error| {
+            errln!("weir: {error}");
+            OpenError::Fatal
+        })?;
 
         match store.to_str() {
             Some("none") => {

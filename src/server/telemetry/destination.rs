@@ -89,11 +89,6 @@ impl Destination {
         &self.url
     }
 
-    /// Returns whether the URL had a user or a password.
-    pub fn has_credentials(&self) -> bool {
-        self.credentials.is_some()
-    }
-
     /// Posts `body`. Must run on an actix thread.
     ///
     /// # Errors
