@@ -11,6 +11,8 @@ use tracing_appender::non_blocking::WorkerGuard;
 use weir_http::server::PathAlias;
 use weir_telemetry::{Destination, LogFormat, LogWriter, TelemetryConfig, TraceExporter};
 
+use crate::cli::secret_url;
+
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Monitoring")]
 pub(crate) struct MonitoringArguments {
@@ -24,7 +26,8 @@ pub(crate) struct MonitoringArguments {
     /// and password in WEIR_ALERTMANAGER
     #[arg(long, value_name = "URL", env = "WEIR_ALERTMANAGER", hide_env_values = true)]
     alertmanager: Option<String>,
-    /// OpenTelemetry collector to send traces to, with OTLP over HTTP, such as http://HOST:4318
+    /// OpenTelemetry collector to send traces to, with OTLP over HTTP, such as http://HOST:4318.
+    /// Pass a URL with a user and password in OTEL_EXPORTER_OTLP_ENDPOINT
     #[arg(long, value_name = "URL", env = "OTEL_EXPORTER_OTLP_ENDPOINT", hide_env_values = true)]
     otlp_endpoint: Option<String>,
     /// Whether to send traces, if there is a collector
@@ -66,6 +69,14 @@ impl MonitoringArguments {
             errln!("weir: {error}");
             ExitCode::from(2)
         };
+        secret_url::check("--alertmanager", "WEIR_ALERTMANAGER", self.alertmanager.as_deref())
+            .map_err(report)?;
+        secret_url::check(
+            "--otlp-endpoint",
+            "OTEL_EXPORTER_OTLP_ENDPOINT",
+            self.otlp_endpoint.as_deref(),
+        )
+        .map_err(report)?;
         let alertmanager = self.alertmanager().map_err(report)?;
         let traces = self.traces().map_err(report)?;
 

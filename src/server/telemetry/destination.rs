@@ -8,7 +8,7 @@ use bytes::Bytes;
 use percent_encoding::percent_decode_str;
 use prometheus::IntCounter;
 
-use crate::http_client::{self, Redirects, describe_error};
+use crate::http_client::{self, describe_error};
 
 const TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -99,7 +99,7 @@ impl Destination {
         body: Bytes,
     ) -> Result<(), String> {
         thread_local! {
-            static CLIENT: Client = http_client::build(TIMEOUT, Redirects::Ignore);
+            static CLIENT: Client = http_client::build(TIMEOUT);
         }
         let mut request = CLIENT.with(|client| client.post(&self.url));
         for header in headers {

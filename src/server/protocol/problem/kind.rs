@@ -206,6 +206,9 @@ problem_kinds! {
     IssuerUnavailable, "issuer-unavailable", 503, Unavailable, "Token issuer unavailable":
         "The server cannot validate the token because its issuer is not responding. Retry after \
          the `Retry-After` interval.";
+    AccessFileInvalid, "access-file-invalid", 503, Unavailable, "Access file invalid":
+        "The server's access file has become invalid or unreadable, so its keys and tokens are \
+         rejected until the operator fixes it. Retry after the `Retry-After` interval.";
     OriginNotAllowed, "origin-not-allowed", 403, Forbidden, "Origin not allowed":
         "The request came from a web page whose origin is not allowed to use this server. Ask the \
          operator to allow it with `--cors-origin`.";
@@ -275,8 +278,8 @@ problem_kinds! {
          update, send it a corrected one.";
     FeedGap, "feed-gap", 409, Feed, "Gap in feed":
         "The session may have missed updates, because the feed was deleted before they were \
-         read or its store lost them. The session continues with the remaining updates, and \
-         reports `missed_feed_updates` until its system is replaced.";
+         read or its store lost them. The session continues with the remaining updates. Until its \
+         system is replaced, it reports `missed_feed_updates`, and reads of its solution fail.";
     Internal, "internal-error", 500, Internal, "Internal server error":
         "The server encountered an unexpected error. This is a bug in weir; please report it \
          along with your request.";
