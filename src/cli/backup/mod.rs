@@ -12,6 +12,7 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use clap::Args;
+use clap::builder::{PathBufValueParser, TypedValueParser};
 use create::OnDamage;
 use server::Server;
 pub(crate) use startup::restore_at_startup;
@@ -32,6 +33,7 @@ use crate::cli::{OutputFormat, fail};
 #[derive(Debug, Args)]
 pub(crate) struct BackupArguments {
     /// The backup file, or - for standard output
+    #[arg(value_parser = PathBufValueParser::new().try_map(reject_url))]
     file: PathBuf,
     /// URL of any node
     #[arg(default_value = "http://127.0.0.1:3000", env = "WEIR_URL")]
@@ -53,6 +55,7 @@ pub(crate) struct BackupArguments {
 #[derive(Debug, Args)]
 pub(crate) struct RestoreArguments {
     /// The backup file, or - for standard input
+    #[arg(value_parser = PathBufValueParser::new().try_map(reject_url))]
     file: PathBuf,
     /// URL of any node
     #[arg(default_value = "http://127.0.0.1:3000", env = "WEIR_URL")]
@@ -123,6 +126,14 @@ fn exit_code(result: Result<ExitCode, Error>, path: &Path, stream: &str) -> Exit
         Err(Error::Api(error)) => fail(OutputFormat::Text, &error),
         Err(error) => fail(OutputFormat::Text, &format!("{location}: {error}")),
     }
+}
+
+/// Rejects a URL in place of the file, which would send the command to the default server.
+fn reject_url(path: PathBuf) -> Result<PathBuf, &'static str> {
+    if path.to_string_lossy().contains("://") {
+        return Err("expected the backup file, found a URL; the file comes first, then the URL");
+    }
+    Ok(path)
 }
 
 fn is_standard_stream(path: &Path) -> bool {

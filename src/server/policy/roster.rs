@@ -23,7 +23,7 @@ pub enum RosterChange {
 }
 
 /// Why an agent cannot be registered or removed.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum RosterError {
     #[error("the agent name is registered with a different public key")]
     NameTaken,

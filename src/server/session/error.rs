@@ -11,6 +11,7 @@ use weir_policy::epochs::VersionError;
 use weir_policy::ids::{SessionId, SessionName};
 use weir_policy::names::NameError;
 use weir_policy::request_memory::MemoryError;
+use weir_policy::roster::RosterError;
 use weir_protocol::problem::{Problem, ProblemKind};
 use weir_runtime::feed_log::FeedError;
 use weir_runtime::storage::{NodeAddress, StorageError};
@@ -147,6 +148,11 @@ pub enum NodeError {
          use another server"
     )]
     Stopped,
+
+    // An import.
+    /// The session to import has an agent's key that its new tenant cannot register.
+    #[error("cannot register the key of agent `{agent}`: {error}")]
+    AgentKey { agent: String, error: RosterError },
 }
 
 impl NodeError {
@@ -269,6 +275,13 @@ impl From<NodeError> for Problem {
             }
             Error::OutOfRange { .. } => problem(Kind::InvalidRequest),
             Error::Selection(error) => Self::from(&*error),
+            Error::AgentKey { error, .. } => {
+                let is_full = error == RosterError::Full;
+                problem(if is_full { Kind::TooManyAgents } else { Kind::AgentConflict }).with_hint(
+                    "remove an agent with `DELETE /api/v1/swarm/agents/{node_id}`, and \
+                     import the session again",
+                )
+            }
             Error::NotLive => problem(Kind::NotLive).with_hint(
                 "create a session with `\"options\": {\"live\": true}`, or with `weir.live` in \
                  Python",

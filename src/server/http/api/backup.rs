@@ -92,7 +92,8 @@ pub(crate) const IMPORT_SESSION: Endpoint = Endpoint {
                 "Creates a live session from an exported one, with the same name and tenant and a \
                  new internal ID. It never replaces a session. If the server has a store, the \
                  import succeeds only once the session is durable. `tenant` overrides the \
-                 exported tenant.",
+                 exported tenant. The keys of its agents are registered, except for names that \
+                 have one. A new key requires the `change` permission.",
             )
             .query::<TenantParams>()
             .body(EXPORT_MEDIA_TYPE, json!({ "type": "string", "format": "binary" }))
@@ -100,6 +101,7 @@ pub(crate) const IMPORT_SESSION: Endpoint = Endpoint {
             .header(201, "Location", "The URL of the session.", json!({ "type": "string" }))
             .problems(&[InvalidQuery, InvalidSystem, UnknownSession, SessionExists, OutcomeUnknown])
             .problems(&[TooManySessions, InsufficientMemory, TooManyFeeds, StoredLimitReached])
+            .problems(&[AgentConflict, TooManyAgents])
     },
 };
 
@@ -129,6 +131,9 @@ fn explain_import_error(problem: Problem) -> Problem {
     match problem.kind {
         kind @ ProblemKind::SessionExists => Problem::new(kind, "a session of that name exists")
             .with_hint("delete it first to replace it"),
+        _ if problem == Problem::forbidden(Permission::Change) => {
+            problem.with_hint("the session has keys of agents, which the import would register")
+        }
         kind if kind.status() == 403 => problem.with_hint("pass your own tenant as `?tenant=NAME`"),
         _ => problem,
     }

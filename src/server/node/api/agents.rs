@@ -261,7 +261,7 @@ impl Node {
     }
 
     /// Reads a roster from the store. The callers that wait for the lock together share one read.
-    async fn read_roster(&self, tenant: &Tenant) -> Result<Arc<Roster>, NodeError> {
+    pub(crate) async fn read_roster(&self, tenant: &Tenant) -> Result<Arc<Roster>, NodeError> {
         let agents = &self.inner.agents;
         let called_at = self.inner.environment.clock.now();
         let _guard = agents.store_lock.lock().await;

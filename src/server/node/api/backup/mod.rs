@@ -1,5 +1,6 @@
 //! Listing the sessions for a backup, and exporting and importing a session.
 
+mod agent_keys;
 mod salvage;
 mod stored;
 
@@ -9,6 +10,7 @@ use weir_policy::access::Permission;
 use weir_policy::ids::SessionId;
 use weir_policy::names::{NameError, NameKey};
 use weir_policy::request_memory::{MemoryError, Reservation};
+use weir_policy::roster::Roster;
 use weir_protocol::status::{SessionState, SessionStatus};
 use weir_protocol::storage::backup::{
     BackupHeader, BackupManifest, ManifestEntry, encode_session, qualified_name, to_export,
@@ -16,6 +18,7 @@ use weir_protocol::storage::backup::{
 use weir_protocol::storage::record::SessionRecord;
 use weir_session::error::NodeError;
 use weir_session::import::ImportedSession;
+use weir_session::messages::ImportedState;
 use weir_session::prepared::PreparedSession;
 use weir_swarm::message::{Response, SessionRequest};
 
@@ -94,11 +97,12 @@ impl Node {
             let key = NameKey { tenant: record.tenant.clone(), name };
             record.stream.name = Some(Box::pin(self.current_name(record.session, key)).await?);
         }
+        let roster = Box::pin(self.roster_for_export(&record)).await?;
         let environment = &self.inner.environment;
         let header = BackupHeader::new(environment.clock.wall());
         let mut memory = self.reserve_for_export(record.checkpoint.encoding_bytes())?;
         let encode = move || -> Result<_, MemoryError> {
-            let line = encode_session(record, &mut memory)?;
+            let line = encode_session(record, &roster, &mut memory)?;
             memory.resize(2 * line.len() as u64)?;
             let export = to_export(&header, &line);
             memory.resize(export.len() as u64)?;
@@ -107,20 +111,58 @@ impl Node {
         Ok(environment.spawn_blocking(encode).await.map_err(|_| NodeError::Stopped)??)
     }
 
-    /// Creates a session from an exported one. If the node has a store, resolves only once the
-    /// session is durable.
+    /// Creates a session from an exported one, and registers the keys of its agents. If the node has
+    /// a store, resolves only once both are durable.
     ///
     /// # Errors
     /// Any error of [`create`](Self::create); [`NameError::Taken`] if any session has its name;
-    /// [`NodeError::Forbidden`] for another tenant, unless the caller is an administrator.
+    /// [`NodeError::Forbidden`] for another tenant, unless the caller is an administrator, and for
+    /// new keys without the `change` permission; [`NodeError::AgentKey`].
     pub async fn import(&self, imported: ImportedSession) -> Result<SessionId, NodeError> {
-        let ImportedSession { tenant, prepared, state } = imported;
+        let ImportedSession { tenant, prepared, state, agent_keys } = imported;
         let node =
             if tenant == self.caller.tenant { self.clone() } else { self.for_tenant(tenant)? };
+        let keys = node.keys_to_register(agent_keys).await?;
+        if keys.0.is_empty() {
+            return node.create_imported(prepared, state).await;
+        }
+
+        // As a task, it also completes if the caller disconnects, and leaves no session without keys.
+        let task = actix_rt::spawn(async move {
+            match node.create_imported(prepared, state).await {
+                Ok(session) => node.register_keys_or_delete(session, keys).await,
+                Err(error @ NodeError::CreationInDoubt) => {
+                    // The session may exist, and a retry would then be rejected.
+                    node.register_keys(keys).await.and(Err(error))
+                }
+                Err(error) => Err(error),
+            }
+        });
+        task.await.map_err(|_| NodeError::CreationInDoubt)?
+    }
+
+    async fn register_keys_or_delete(
+        &self,
+        session: SessionId,
+        keys: Roster,
+    ) -> Result<SessionId, NodeError> {
+        let registered = self.register_keys(keys).await;
+        if registered.is_err() {
+            // If the store is unavailable, its actor retries the deletion.
+            let _ = self.request(session, SessionRequest::Delete).await;
+        }
+        registered.map(|()| session)
+    }
+
+    async fn create_imported(
+        &self,
+        prepared: PreparedSession,
+        state: Box<ImportedState>,
+    ) -> Result<SessionId, NodeError> {
         let PreparedSession { solver, stream, warnings } = prepared;
         let name = stream.name;
         let request = NewSession { solver, stream, warnings, subscriber: None };
-        let (opened, creation) = node.create_with(request, Some(state)).await?;
+        let (opened, creation) = self.create_with(request, Some(state)).await?;
         match creation {
             Creation::New => Ok(opened.session),
             // The same request created both sessions, but their updates may differ.

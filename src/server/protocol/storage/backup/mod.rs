@@ -4,6 +4,7 @@
 //! version of it, so it has its own types, which share nothing with the store's records or the API.
 //! A new field needs a default, and any other change a new [`BACKUP_VERSION`].
 
+mod agent_keys;
 mod error;
 mod file;
 mod history;
@@ -17,7 +18,7 @@ pub use error::BackupError;
 pub use file::{BACKUP_VERSION, BackupHeader, BackupReader, BackupWriter, from_export, to_export};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-pub use session::{decode_session, encode_session};
+pub use session::{decode_session, decode_session_with_keys, encode_session};
 use weir_policy::access::Tenant;
 use weir_policy::ids::{SessionId, SessionName};
 

@@ -9,9 +9,11 @@ use weir_policy::epochs::EpochHistory;
 use weir_policy::ids::{FeedName, FeedPosition, SessionName, SystemVersion};
 use weir_policy::reports::membership::is_valid_time_to_live;
 use weir_policy::request_memory::{MemoryError, Reservation};
+use weir_policy::roster::Roster;
 use weir_policy::stored_bytes::network_bytes;
 use weir_solver::CsrMatrix;
 
+use super::agent_keys::{BackupAgentKey, decode_agent_keys, encode_agent_keys};
 use super::error::BackupError;
 use super::history::{BackupKeys, BackupReports};
 use super::members::{BackupMember, decode_members, encode_members};
@@ -47,6 +49,8 @@ struct BackupSession {
     reports: BackupReports,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     members: Vec<BackupMember>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    agent_keys: Vec<BackupAgentKey>,
     #[serde(default, skip_serializing_if = "BackupRounding::is_empty")]
     rounding_errors: BackupRounding,
 }
@@ -66,18 +70,21 @@ struct BackupMatrix {
     values: Vec<f64>,
 }
 
-/// Encodes a live session as one line of JSON. `memory` must hold its
-/// [`encoding_bytes`](Checkpoint::encoding_bytes), and grows by the length of the text. O(nnz).
+/// Encodes a live session as one line of JSON, with the keys that `roster` has for its agents.
+/// `memory` must hold its [`encoding_bytes`](Checkpoint::encoding_bytes), and grows by the length of
+/// the text. O(nnz).
 ///
 /// # Errors
 /// Fails if the text does not fit into the budget.
 pub fn encode_session(
     record: SessionRecord,
+    roster: &Roster,
     memory: &mut Reservation,
 ) -> Result<Vec<u8>, MemoryError> {
     // The conversion frees the network and its definition.
     let freed = 2 * network_bytes(record.checkpoint.network.as_ref());
-    let session = BackupSession::new(record);
+    let agent_keys = encode_agent_keys(roster, &record.checkpoint.reports.members);
+    let session = BackupSession { agent_keys, ..BackupSession::new(record) };
     memory.shrink_to(memory.bytes().saturating_sub(freed));
     to_reserved_vec(&session, memory)
 }
@@ -88,12 +95,22 @@ pub fn encode_session(
 /// # Errors
 /// [`BackupError::InvalidSession`].
 pub fn decode_session(line: &[u8]) -> Result<SessionRecord, BackupError> {
-    let session: BackupSession = serde_json::from_slice(line).map_err(BackupError::invalid)?;
+    decode_session_with_keys(line).map(|(record, _)| record)
+}
+
+/// Like [`decode_session`], but also returns the registered keys of the session's agents.
+///
+/// # Errors
+/// [`BackupError::InvalidSession`].
+pub fn decode_session_with_keys(line: &[u8]) -> Result<(SessionRecord, Roster), BackupError> {
+    let mut session: BackupSession = serde_json::from_slice(line).map_err(BackupError::invalid)?;
+    let agent_keys = std::mem::take(&mut session.agent_keys);
     let record = session.decode()?;
-    match invalid_field(&record) {
-        Some(field) => Err(BackupError::invalid(format!("`{field}` is out of range"))),
-        None => Ok(record),
+    if let Some(field) = invalid_field(&record) {
+        return Err(BackupError::invalid(format!("`{field}` is out of range")));
     }
+    let roster = decode_agent_keys(agent_keys, &record.checkpoint.reports.members)?;
+    Ok((record, roster))
 }
 
 impl BackupSession {
@@ -123,6 +140,7 @@ impl BackupSession {
             idempotency_keys: BackupKeys::new(&accepted),
             reports: BackupReports::new(&reports),
             members: encode_members(&reports.members),
+            agent_keys: vec![],
             rounding_errors: BackupRounding::new(&rounding),
         }
     }

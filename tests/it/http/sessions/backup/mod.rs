@@ -1,5 +1,6 @@
 //! Tests of `weir backup` and `weir restore`, and of exporting and importing a session.
 
+mod agent_keys;
 mod compatibility;
 mod completeness;
 mod pipes;
@@ -67,6 +68,16 @@ fn penalty_that_is_removed_after_a_restore_leaves_the_entry() {
 
     let x = read(target.address, "/tank/solution").json()["x"][0].as_f64().unwrap();
     assert!((x * (0.005 + 1e13 - 1e13) - 1.0).abs() < 1e-6, "{x}");
+}
+
+#[test]
+fn url_in_place_of_the_file_is_rejected() {
+    let server = TestServer::start();
+    let url = server.url("/");
+    for name in ["backup", "restore"] {
+        let error = run(name, url.as_ref(), server.address, REJECTED);
+        assert!(error.contains("found a URL"), "{error}");
+    }
 }
 
 #[test]
