@@ -190,7 +190,10 @@ pub(crate) fn check_no_feed_gap(status: &SessionStatus) -> Result<(), Problem> {
     if !status.missed_feed_updates {
         return Ok(());
     }
-    let detail = format!("session `{}` may have missed updates of a feed", status.session_id);
+    let with_gaps = status.feeds.iter().filter(|cursor| cursor.gaps > 0);
+    let feeds = Vec::from_iter(with_gaps.map(|cursor| format!("feed `{}`", cursor.feed)));
+    let name = status.session_id;
+    let detail = format!("session `{name}` may have missed updates of {}", feeds.join(" and "));
     Err(Problem::new(ProblemKind::FeedGap, detail)
         .with_hint("replace its system with the current one; `settled=0` reads the current state"))
 }

@@ -19,6 +19,7 @@ use weir_session::messages::Challenge;
 use crate::access::{Access, AccessRule};
 use crate::api::certificate::certify;
 use crate::api::download::reserved_json;
+use crate::api::settlement::check_no_feed_gap;
 use crate::endpoint::Endpoint;
 use crate::error::HttpProblem;
 use crate::openapi::Tag;
@@ -50,7 +51,7 @@ pub(crate) const VERIFY: Endpoint = Endpoint {
                 TooManyUpdates,
                 TooManySessions,
             ])
-            .problems(&[InsufficientMemory, NotCertified, SolutionNotReady])
+            .problems(&[InsufficientMemory, NotCertified, SolutionNotReady, FeedGap])
     },
 };
 
@@ -75,7 +76,8 @@ async fn verify(
 /// was requested, and returns the response.
 ///
 /// # Errors
-/// Fails if the session cannot be queried or certified, or if a row is out of range.
+/// Fails if the session cannot be queried or certified, if it has missed updates of a feed, or if a
+/// row is out of range.
 pub async fn run_verification(
     access: &Access,
     query: VerifyRequest,
@@ -110,6 +112,8 @@ pub async fn run_verification(
         }
         (Err(unavailable), _) => return Err(unavailable.into()),
     };
+
+    check_no_feed_gap(&access.node.status(session).await?)?;
 
     let result = VerificationResult::from(verification);
     Ok(VerifyResponse {

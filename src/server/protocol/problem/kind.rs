@@ -113,8 +113,9 @@ problem_kinds! {
          `Retry-After`, send or request less, or ask the operator to increase `--max-memory` or \
          `--max-request-memory`.";
     SolutionNotReady, "solution-not-ready", 503, Unavailable, "Solution not ready":
-        "Too many requests are already waiting for this session's solution. Retry after the \
-         `Retry-After` interval.";
+        "The session was still solving when the wait ended. Less often, it is in a long setup, or \
+         too many requests are waiting for it. Retry after the `Retry-After` interval, or increase \
+         `wait_ms`.";
     InvalidCosts, "invalid-costs", 422, InvalidData, "Invalid update":
         "Some edits are out of range for this system, or would produce a value that is too large. \
          The update was not applied. Correct the edits that `errors` lists by JSON pointer.";

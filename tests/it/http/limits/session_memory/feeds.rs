@@ -77,13 +77,17 @@ fn feed_update_that_can_never_fit_is_skipped_and_fails_the_reads() {
 
     let entries = json!({ "session_id": "follower", "entries": [0] }).to_string();
     let cases = json!({ "cases": [increment()] }).to_string();
+    let verify = json!({ "session_id": "follower" }).to_string();
     for response in [
         get(server.address, &format!("{}/solution", follower.1)),
         get(server.address, &format!("{}/outputs", follower.1)),
         post_json(server.address, "/api/v1/entries", &entries),
         post_json(server.address, &format!("{}/what-if", follower.1), &cases),
+        post_json(server.address, "/api/v1/verify", &verify),
     ] {
-        assert_eq!(problem_code(&response.json()), "feed-gap");
+        let problem = response.json();
+        assert_eq!(problem_code(&problem), "feed-gap");
+        assert!(problem["detail"].as_str().unwrap().contains("feed `lines`"), "{problem}");
     }
 
     let state = follower.get("/solution?settled=0&wait_ms=10000");
