@@ -1,4 +1,4 @@
-//! Parsers for flags that take a socket address or a host name.
+//! Parsers for flags that take a socket address, a host name or an origin.
 
 use std::net::{SocketAddr, ToSocketAddrs};
 
@@ -40,6 +40,34 @@ pub(crate) fn parse_host(text: &str) -> Result<String, String> {
                       an IPv6 address in brackets"
             .to_owned())
     }
+}
+
+/// Parses `*` or an origin, and returns it as a browser sends it: in lowercase, without a final
+/// slash and without the scheme's default port. Anything else would never match a request's origin.
+pub(crate) fn parse_origin(text: &str) -> Result<String, String> {
+    let origin = text.trim().to_ascii_lowercase();
+    // A page that was opened from a file has the origin `null`.
+    if origin == "*" || origin == "null" {
+        return Ok(origin);
+    }
+
+    let parts = origin.trim_end_matches('/').split_once("://");
+    let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b".-_:[]".contains(&byte);
+    let is_valid = |part: &str| !part.is_empty() && part.bytes().all(is_allowed);
+    let Some((scheme, authority)) =
+        parts.filter(|(scheme, authority)| is_valid(scheme) && is_valid(authority))
+    else {
+        return Err("expected `*`, or an origin with a scheme and without a path or a wildcard, \
+                    such as http://localhost:5173"
+            .to_owned());
+    };
+
+    let without_default_port = match scheme {
+        "http" => authority.strip_suffix(":80"),
+        "https" => authority.strip_suffix(":443"),
+        _ => None,
+    };
+    Ok(format!("{scheme}://{}", without_default_port.unwrap_or(authority)))
 }
 
 #[cfg(test)]

@@ -26,3 +26,8 @@ pub(crate) fn read() -> Result<Option<String>, MalformedKey> {
     }
     Ok(Some(key.to_owned()))
 }
+
+/// Returns whether the variable exists, even if it is empty.
+pub(crate) fn is_set() -> bool {
+    std::env::var_os("WEIR_KEY").is_some()
+}

@@ -1,5 +1,6 @@
 //! The authentication flags of `weir serve`.
 
+use std::io::ErrorKind;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -7,7 +8,7 @@ use std::sync::Arc;
 
 use clap::{ArgAction, Args};
 use rand::RngExt;
-use weir_http::access::{AnonymousClients, Authenticator, KeySource, TrustedProxy};
+use weir_http::access::{AnonymousClients, Authenticator, KeySource, KeySourceError, TrustedProxy};
 use weir_policy::ids::NodeId;
 use weir_policy::quota::{Limit, Quota};
 use weir_protocol::access_file::{AccessDefaults, parse_request_limit, parse_stream_limit};
@@ -27,7 +28,7 @@ pub(crate) struct AccessArguments {
     #[arg(long, value_name = "FILE.yaml", env = "WEIR_ACCESS")]
     pub access: Option<PathBuf>,
     /// Give every client all permissions: other accounts, the clients of a proxy and, on a
-    /// non-loopback address, other machines
+    /// non-loopback address, other machines. It cannot be used with --access or WEIR_KEY
     #[arg(long, env = "WEIR_NO_AUTH", conflicts_with = "access")]
     pub no_auth: bool,
     /// Accept keys and tokens without TLS on a non-loopback address, because a proxy that
@@ -107,24 +108,12 @@ impl AccessArguments {
         bound: SocketAddr,
         storage: Option<&mut (dyn Storage + 'static)>,
     ) -> Result<Option<Arc<Authenticator>>, ExitCode> {
-        let key = key_variable::read().map_err(|error| {
-            errln!("weir: {error}");
+        let key = self.operator_key().map_err(|message| {
+            errln!("weir: {message}");
             ExitCode::from(2)
         })?;
         if self.no_auth {
-            if key.is_some() {
-                tracing::warn!(
-                    event = "configuration",
-                    "--no-auth disables authentication, so WEIR_KEY is ignored; \
-                     remove --no-auth to require the key"
-                );
-            }
             return Ok(None);
-        }
-        if key.as_ref().is_some_and(|key| key.len() < MIN_KEY_BYTES) {
-            errln!("weir: WEIR_KEY is too short: expected at least {MIN_KEY_BYTES} characters");
-            errln!("hint: generate a key with `weir key --name operator --permissions admin`");
-            return Err(ExitCode::from(2));
         }
 
         let defaults = AccessDefaults {
@@ -146,13 +135,37 @@ impl AccessArguments {
         let authenticator = authenticator.map_err(|error| {
             let file = self.access.as_deref().unwrap_or(Path::new("WEIR_KEY")).display();
             errln!("weir: cannot load the access settings from {file}: {error}");
-            errln!(
-                "hint: if you have no API key yet, create one with `weir key --name operator \
-                 --permissions admin --add access.yaml`"
-            );
+            if matches!(error, KeySourceError::Unreadable(cause) if cause.kind() == ErrorKind::NotFound) {
+                errln!(
+                    "hint: if you have no API key yet, create one with `weir key --name operator \
+                     --permissions admin --add {file}`"
+                );
+            }
             ExitCode::from(2)
         })?;
         Ok(Some(Arc::new(authenticator)))
+    }
+
+    /// Returns the key in `WEIR_KEY`. An operator who sets the variable expects authentication, so
+    /// a value that would not turn it on is an error.
+    fn operator_key(&self) -> Result<Option<String>, String> {
+        let too_short = |problem: &str| {
+            format!(
+                "WEIR_KEY is {problem}: expected at least {MIN_KEY_BYTES} characters\n\
+                 hint: set WEIR_KEY to the output of `openssl rand -hex 24`, or unset it"
+            )
+        };
+        match key_variable::read().map_err(|error| error.to_string())? {
+            // A script gives an empty value if it cannot read its secret.
+            None if key_variable::is_set() => Err(too_short("empty")),
+            Some(_) if self.no_auth => {
+                Err("--no-auth (WEIR_NO_AUTH) cannot be used with WEIR_KEY\n\
+                 hint: remove --no-auth to require the key, or unset WEIR_KEY"
+                    .to_owned())
+            }
+            Some(key) if key.len() < MIN_KEY_BYTES => Err(too_short("too short")),
+            key => Ok(key),
+        }
     }
 }
 

@@ -31,7 +31,7 @@ use weir_runtime::clock::Clock;
 use weir_runtime::config::NodeConfig;
 use weir_runtime::recording::Recording;
 
-use crate::cli::address::{parse_address, parse_host};
+use crate::cli::address::{parse_address, parse_host, parse_origin};
 use crate::cli::duration::{parse_interval, parse_limit};
 use crate::cli::memory::{MemoryLimit, parse_memory_limit};
 use crate::cli::serve::access::AccessArguments;
@@ -95,7 +95,7 @@ pub(crate) struct ServeArguments {
     workers: Option<u16>,
     /// Origin whose pages may use the server, such as `http://localhost:5173`; * allows all. Repeat
     /// the flag or separate values with commas
-    #[arg(long, value_name = "ORIGIN", env = "WEIR_CORS_ORIGIN", value_delimiter = ',')]
+    #[arg(long, value_name = "ORIGIN", env = "WEIR_CORS_ORIGIN", value_delimiter = ',', value_parser = parse_origin)]
     cors_origin: Vec<String>,
     /// Allowed Host header, in addition to this machine's names, such as the name that a proxy
     /// forwards; * allows all. Repeat the flag or separate values with commas

@@ -16,6 +16,10 @@ const KEY: &str = "WEIR_KEY";
 const OF_OTHER_PROGRAMS: [&str; 4] = ["WEIR_URL", "WEIR_CACHE", "WEIR_PATCH", "WEIR_BIN"];
 /// Endings with which other servers name such settings, as in `WEIR_ACCESS_FILE` or `WEIR_STORE_URL`.
 const USUAL_SUFFIXES: [&str; 4] = ["_FILE", "_PATH", "_DIR", "_URL"];
+/// Other names for [`KEY`] are one of these words, alone or after one of [`KEY_QUALIFIERS`], as in
+/// `WEIR_TOKEN` or `WEIR_API_KEY`. Any other, such as `WEIR_REDIS_PASSWORD`, may be a script's own.
+const KEY_SYNONYMS: [&str; 5] = ["KEY", "TOKEN", "SECRET", "PASSWORD", "AUTH"];
+const KEY_QUALIFIERS: [&str; 6] = ["API", "AUTH", "ACCESS", "ADMIN", "BEARER", "SECRET"];
 
 /// Logs a warning for each unknown variable. `serve` has the flags, which name the known ones.
 ///
@@ -65,10 +69,21 @@ fn suggest(name: &str, known: &[&str]) -> Option<String> {
     if let Some(shortened) = shortened.filter(|shortened| known.contains(shortened)) {
         return Some(shortened.to_owned());
     }
+    if is_synonym_of_key(name.trim_end_matches("_FILE")) {
+        return Some(KEY.to_owned());
+    }
 
     // With their common prefix, all short names would be close.
     let stem = |name: &str| name.trim_start_matches(PREFIX).to_ascii_lowercase();
     let stems: Vec<String> = known.iter().map(|name| stem(name)).collect();
     let stems: Vec<&str> = stems.iter().map(String::as_str).collect();
     closest(&stem(name), &stems).map(|stem| format!("{PREFIX}{}", stem.to_ascii_uppercase()))
+}
+
+fn is_synonym_of_key(name: &str) -> bool {
+    let stem = name.trim_start_matches(PREFIX);
+    let qualifier = KEY_SYNONYMS.iter().find_map(|word| stem.strip_suffix(word));
+    qualifier
+        .map(|qualifier| qualifier.trim_end_matches('_'))
+        .is_some_and(|qualifier| qualifier.is_empty() || KEY_QUALIFIERS.contains(&qualifier))
 }

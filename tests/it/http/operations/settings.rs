@@ -4,6 +4,7 @@ use serde_json::json;
 
 use crate::support::deploy::weir;
 use crate::support::http::backup::update;
+use crate::support::http::client::request;
 use crate::support::http::monitoring::open;
 use crate::support::http::process::Process;
 
@@ -50,6 +51,10 @@ fn unknown_limit_is_rejected() {
 fn misspelled_variable_is_rejected_without_its_value() {
     for (name, intended) in [
         ("WEIR_KEYS", "WEIR_KEY?"),
+        ("WEIR_API_KEY", "WEIR_KEY?"),
+        ("WEIR_APIKEY", "WEIR_KEY?"),
+        ("WEIR_TOKEN", "WEIR_KEY?"),
+        ("WEIR_AUTH_TOKEN", "WEIR_KEY?"),
         ("WEIR_ACESS", "WEIR_ACCESS?"),
         ("WEIR_AGENT", "WEIR_AGENTS?"),
         ("WEIR_AGENTS_FILE", "WEIR_AGENTS?"),
@@ -61,8 +66,56 @@ fn misspelled_variable_is_rejected_without_its_value() {
 }
 
 #[test]
+fn key_that_would_leave_authentication_off_is_rejected() {
+    let key = ("WEIR_KEY", "0123456789abcdef0123456789abcdef");
+    assert_eq!(serve(&[], &[key]).0, 0);
+    assert_eq!(serve(&[], &[key, ("WEIR_NO_AUTH", "false")]).0, 0);
+    for (code, log) in [
+        serve(&[], &[("WEIR_KEY", "")]),
+        serve(&["--no-auth"], &[key]),
+        serve(&[], &[key, ("WEIR_NO_AUTH", "true")]),
+    ] {
+        assert!(code == 2 && log.contains("WEIR_KEY") && !log.contains(key.1), "{log}");
+    }
+}
+
+#[test]
+fn only_a_missing_access_file_suggests_creating_a_key() {
+    let dir = tempfile::tempdir().unwrap();
+    let file = dir.path().join("access.yaml");
+    let suggests_a_key = || {
+        let (code, log) = serve(&["--access", file.to_str().unwrap()], &[]);
+        assert_eq!(code, 2, "{log}");
+        log.contains("no API key yet")
+    };
+    assert!(suggests_a_key());
+    std::fs::write(&file, "issuers: [").unwrap();
+    assert!(!suggests_a_key());
+}
+
+#[test]
+fn cors_origin_is_normalized_or_rejected() {
+    let origins = "http://localhost:5173/,HTTPS://Site.Example:443";
+    let server = Process::start(&["--store", "none", "--cors-origin", origins]);
+    for (origin, status) in [
+        ("http://localhost:5173", 200),
+        ("https://site.example", 200),
+        ("http://site.example", 403),
+    ] {
+        let response = request(server.address, "GET /api/v1/sessions", &[("origin", origin)], b"");
+        assert_eq!(response.status, status, "{origin}");
+    }
+
+    for origin in ["localhost:5173", "https://site.example/app", "https://*.example", "http://"] {
+        let (code, log) = serve(&["--cors-origin", origin], &[]);
+        assert!(code == 2 && log.contains("--cors-origin"), "{origin}: {log}");
+    }
+}
+
+#[test]
 fn other_unknown_variable_is_logged_without_its_value() {
-    let unknown = ["WEIR_VERSION", "WEIR_PORT", "WEIR_STORE_DIR"].map(|name| (name, "hunter2"));
+    let unknown = ["WEIR_VERSION", "WEIR_PORT", "WEIR_STORE_DIR", "WEIR_REDIS_PASSWORD"]
+        .map(|name| (name, "hunter2"));
     // A script may have derived this setting from its own `WEIR_STORE_DIR`.
     let (code, log) = serve(&[], &[&unknown[..], &[("WEIR_STORE", "none")]].concat());
     assert_eq!(code, 0, "{log}");
