@@ -7,7 +7,8 @@ use actix_web::body::SizedStream;
 use actix_web::http::Method;
 use actix_web::web::Path;
 use actix_web::{HttpRequest, HttpResponse, HttpResponseBuilder};
-use serde::Serialize;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
 use serde_json::json;
 use weir_policy::access::Permission;
 use weir_policy::request_memory::{MemoryError, Purpose, UNCHARGED_BYTES};
@@ -37,6 +38,17 @@ const ENTRIES_PER_CHUNK: usize = 8_192;
 const JSON_BYTES_PER_ENTRY: usize = 25;
 /// Maximum number of entries of `x` that one solution request may select with `indices`.
 const MAX_INDICES: usize = 10_000;
+
+/// All parameters. The two lists are parsed separately, but an error can suggest only what is here.
+#[derive(Debug, Deserialize, JsonSchema)]
+struct SolutionParams {
+    #[serde(flatten)]
+    wait: WaitParams,
+    #[serde(rename = "indices")]
+    _indices: Option<String>,
+    #[serde(rename = "labels")]
+    _labels: Option<String>,
+}
 
 pub(crate) const GET_SOLUTION: Endpoint = Endpoint {
     method: Method::GET,
@@ -98,8 +110,8 @@ async fn solution(
     let name = parse_session_name(&path)?;
     let mut query = query(&request);
     let lists = query.split_off(&["indices", "labels"]);
-    let (wait, ids) =
-        query.read(|wait: WaitParams, findings| Some((wait, parse_ids(lists, findings))))?;
+    let (wait, ids) = query
+        .read(|params: SolutionParams, findings| Some((params.wait, parse_ids(lists, findings))))?;
 
     let unknowns = Unknowns { ids, with_labels: format == "application/json" };
     let read = async {

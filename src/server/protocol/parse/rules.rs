@@ -14,6 +14,17 @@ use crate::parse::spelling::closest;
 /// Maximum number of names that an error lists, which bounds its size.
 const MAX_LISTED_NAMES: usize = 14;
 
+/// Names from textbooks and SciPy, each with the name that the API has for it.
+const SYNONYMS: [(&str, &str); 7] = [
+    ("A", "matrix"),
+    ("b", "vector"),
+    ("rhs", "vector"),
+    ("rtol", "tolerance"),
+    ("tol", "tolerance"),
+    ("maxiter", "max_iterations"),
+    ("index", "indices"),
+];
+
 /// The rules for each type of JSON value that a schema accepts.
 #[derive(Debug, Default)]
 pub(crate) struct Rules {
@@ -238,14 +249,29 @@ impl ObjectRules {
 
     /// Describes what was expected in place of the unknown `name`. `noun` is "field" or "parameter".
     pub(crate) fn suggest(&self, name: &str, noun: &str) -> String {
-        let known = Vec::from_iter(self.fields.iter().map(|(known, _)| known.as_str()));
-        match closest(name, &known) {
+        let as_option = || Some(format!("options.{}", self.options()?.nearest_field(name)?));
+        match self.nearest_field(name).map(str::to_owned).or_else(as_option) {
             Some(suggestion) => format!("a known {noun} (did you mean `{suggestion}`?)"),
             None if self.fields.len() > MAX_LISTED_NAMES => {
                 format!("a {noun} of the API reference")
             }
             None => self.list(u64::MAX, "or"),
         }
+    }
+
+    /// Returns the field of which `name` is a synonym or a misspelling.
+    fn nearest_field(&self, name: &str) -> Option<&str> {
+        let known = Vec::from_iter(self.fields.iter().map(|(known, _)| known.as_str()));
+        let synonym = SYNONYMS
+            .into_iter()
+            .find(|(other, field)| other.eq_ignore_ascii_case(name) && known.contains(field));
+        synonym.map(|(_, field)| field).or_else(|| closest(name, &known))
+    }
+
+    /// Returns the rules of the nested object `options`, if there is one.
+    fn options(&self) -> Option<&Self> {
+        let (_, rules) = &self.fields[self.position("options")?];
+        rules.object.as_ref()
     }
 
     fn describe(&self) -> String {

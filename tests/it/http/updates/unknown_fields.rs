@@ -118,7 +118,13 @@ fn misspelled_solve_or_query_is_rejected() {
     for (endpoint, mut body, object, field, intended) in [
         ("solve-stream", grid(), "", "grounds", "ground"),
         ("sessions", system.clone(), "/options", "persistant", "persistent"),
+        ("sessions", system.clone(), "/options", "rtol", "tolerance"),
         ("sessions", system, "/flow_nexus", "cost_agregation", "cost_aggregation"),
+        ("sessions", grid(), "", "tolerance", "options.tolerance"),
+        ("sessions", grid(), "", "tolerence", "options.tolerance"),
+        ("sessions", grid(), "", "live", "options.live"),
+        ("sessions", json!({ "vector": [1] }), "", "A", "matrix"),
+        ("sessions", json!({ "matrix": [[1]] }), "", "b", "vector"),
         ("verify", json!({ "session_id": id }), "", "exaustive", "exhaustive"),
         ("entries", json!({ "session_id": id, "entries": [0] }), "", "acuracy", "accuracy"),
         ("swarm/join", json!({ "session_id": id, "node_id": "a" }), "", "publickey", "public_key"),
@@ -133,6 +139,8 @@ fn misspelled_solve_or_query_is_rejected() {
         let problem = session.get(&format!("{resource}?at_leest=1"));
         assert_eq!(problem["errors"][0]["pointer"], "?at_leest", "{problem}");
     }
+    let problem = session.get("/solution?index=1");
+    assert!(problem["detail"].as_str().unwrap().contains("did you mean `indices`?"), "{problem}");
 }
 
 #[test]
