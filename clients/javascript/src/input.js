@@ -2,6 +2,7 @@
 // What a conversion to typed arrays or JSON would hide is checked here, and the rest by the solver.
 
 import { errorFor } from './errors.js';
+import { closestName } from './spelling.js';
 
 /** The index arrays of each sparse layout, in the order in which the solver takes them. */
 export const LAYOUTS = {
@@ -180,10 +181,8 @@ export function toOptions(given, moreNames = []) {
 
   const options = {};
   for (const [name, value] of Object.entries(rest)) {
-    if (!known.includes(toSnakeCase(name))) {
-      const names = known.map(toCamelCase);
-      throw invalid(code, 'options', `one of x0, signal, ${names.join(', ')}`, `the unknown option ${name}`);
-    }
+    if (!known.includes(toSnakeCase(name)))
+      throw unknownOption(code, name, ['x0', 'signal', ...known.map(toCamelCase)]);
     if (value === undefined) continue;
     const { isValid, expected } = OPTION_TYPES[name] ?? NUMBER_TYPE;
     if (!isValid(value)) throw invalid(code, name, expected, describe(value));
@@ -210,12 +209,10 @@ const CONNECT_OPTIONS = {
 /** Checks the options of `connect`. Errors omit the values, which may be secret. */
 export function checkConnectOptions(options) {
   const code = 'invalid-request';
-  const names = Object.keys(CONNECT_OPTIONS).join(', ');
   if (typeof options !== 'object' || !options)
     throw invalid(code, 'options', 'an object such as { key }', `a ${typeof options}`);
   for (const [name, value] of Object.entries(options)) {
-    if (!Object.hasOwn(CONNECT_OPTIONS, name))
-      throw invalid(code, 'options', `one of ${names}`, `the unknown option ${name}`);
+    if (!Object.hasOwn(CONNECT_OPTIONS, name)) throw unknownOption(code, name, Object.keys(CONNECT_OPTIONS));
     const { isValid, expected } = CONNECT_OPTIONS[name];
     if (value != null && !isValid(value)) throw invalid(code, name, expected, `another ${typeof value}`);
   }
@@ -227,6 +224,12 @@ export function checkOptionNames(options, known) {
     throw invalid('invalid-request', 'options', 'an object', describe(options));
 
   const unknown = Object.keys(options).find(name => !known.includes(name));
-  if (unknown)
-    throw invalid('invalid-request', 'options', `one of ${known.join(', ')}`, `the unknown option ${unknown}`);
+  if (unknown) throw unknownOption('invalid-request', unknown, known);
+}
+
+/** Returns the error for an option that is not `known`, with the closest name or else with all of them. */
+function unknownOption(code, name, known) {
+  const closest = closestName(name, known);
+  const expected = closest ? `a known option (did you mean ${closest}?)` : `one of ${known.join(', ')}`;
+  return invalid(code, 'options', expected, `the unknown option ${name}`);
 }

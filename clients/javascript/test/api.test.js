@@ -98,6 +98,12 @@ for (const [name, backend] of [
     assertClose(valuesOf((await grid.outputs({ names: ['L1', 'L2, old'] })).outputs), [1, 2]);
   });
 
+  test(`${name}: a misspelled option gets the nearest name`, async () => {
+    await assert.rejects(backend.live(A, b, { tolerence: 1e-6 }), /did you mean tolerance\?/);
+    await assert.rejects(backend.live(A, b, { flavor: 1 }), /one of .*tolerance/);
+    assert.throws(() => weir.connect(server.url, { retryTimeout: 1 }), /did you mean retryTimeoutMs\?/);
+  });
+
   testGrid('invalid input to a network is rejected', async grid => {
     await rejects(grid.setEdge('L9', { weight: 0 }), weir.InvalidSystem, 'unknown-name');
     await rejects(grid.add('nort', 1), weir.InvalidSystem, 'unknown-name');

@@ -87,6 +87,7 @@ const CLIENT_MODULES: &[(&str, &str)] = &[
     module!("remote/updates.js"),
     module!("rules.js"),
     module!("signals.js"),
+    module!("spelling.js"),
     module!("wasm.js"),
 ];
 
