@@ -63,7 +63,8 @@ export function handleProblem(problem, { status, statusText } = problem) {
   const fieldErrors = (problem.errors ?? [])
     .map(({ detail, pointer }) => detail ?? pointer)
     .filter(fieldError => !detail.includes(fieldError));
-  const message = [detail, ...fieldErrors, problem.hint].filter(Boolean).join('. ');
+  const hint = problem.hint?.replace(/^./, letter => letter.toUpperCase());
+  const message = [detail, ...fieldErrors, hint].filter(Boolean).join('. ');
 
   if (problem.category === 'unauthenticated') promptForKey(problem.detail);
   if (problem.required_permission) {

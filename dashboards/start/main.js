@@ -80,7 +80,10 @@ const describeBound = ({ errorBound, errorBoundKind }) =>
 /** Shows a state in the status message and the chart. */
 function showProgress(state) {
   const { converged, error, strategy, iteration, residualNorm, relativeResidual, errorBound } = state;
-  if (error) return setSessionStatus('Solve failed.', toSentence(error.problem?.detail ?? error.message), 'error');
+  if (error) {
+    const sentences = [error.problem?.detail ?? error.message, error.problem?.hint].filter(Boolean).map(toSentence);
+    return setSessionStatus('Solve failed.', sentences.join(' '), 'error');
+  }
 
   // A point with a bound switches the chart to the time axis. A few points make no useful convergence plot.
   const isOverTime = strategy || (converged && (chart.points.length < 5 || !chart.isInitialSolve()));
@@ -149,6 +152,14 @@ function showEnd(detail, headline = 'Session ended.') {
   $('reopen').hidden = !canReopen();
 }
 
+/** Shows that the system lacks updates of a feed, and hides its x until the system is replaced. */
+function showFeedGap() {
+  const cause = 'This session may have missed updates of a feed, so its solution is unknown.';
+  const remedy = 'Replace its system with the current one, or delete the session and create it again.';
+  setSessionStatus('Gap in feed.', `${cause} ${remedy}`, 'error');
+  $('live').classList.add('feed-gap');
+}
+
 /** Hides the controls that the user cannot use. Each element declares its requirement in `data-requires`. */
 function updateControls() {
   const unavailable = ['read', 'change', 'solve'].filter(permission => !isPermitted(permission));
@@ -173,6 +184,8 @@ function showState(state) {
     const replacement = { system_version: version, unknowns: size };
     reportErrors(async () => (state.labels ? showNewStructure(state) : frameHandlers.system_replaced(replacement)));
   }
+  $('live').classList.remove('feed-gap');
+  labelValues(owned?.example, state);
   showProgress(state);
   screening.markVersion(version);
   reportErrors(refreshEdges);
@@ -216,6 +229,7 @@ const frameHandlers = {
     sessionInfo.method = to;
   },
   error({ problem }) {
+    if (problem.type.endsWith('/feed-gap')) return showFeedGap();
     // The other errors are part of the state.
     if (problem.category === 'feed') setSessionStatus('Solve failed.', toSentence(problem.detail), 'error');
   },
@@ -410,7 +424,7 @@ function clearSession(name) {
   screening.reset();
   picture.clear();
 
-  $('live').classList.remove('ended');
+  $('live').classList.remove('ended', 'feed-gap');
   $('reopen').hidden = true;
   $('enable-editing').hidden = true;
   $('editor').hidden = true;
@@ -428,9 +442,16 @@ function describeExample(name) {
   }
   $('intro').textContent = example?.intro ?? '';
   $('caption').textContent = example?.caption ?? '';
-  $('quantity').textContent = example?.quantity ?? 'Solution';
   editor.unit = example?.xUnit;
-  picture.quantity = example ? `${example.quantity} (${example.xUnit})` : 'x';
+  labelValues(name);
+}
+
+/** Labels the displayed values with the quantity of the named example, unless the solve of `state` has failed. */
+function labelValues(name, state) {
+  const example = examples[name];
+  const [label, axisTitle] = example ? [example.quantity, `${example.quantity} (${example.xUnit})`] : ['Solution', 'x'];
+  $('quantity').textContent = state?.error ? 'Last iterate' : label;
+  picture.quantity = state?.error ? 'Last iterate' : axisTitle;
 }
 
 /** Replaces the displayed session with a message, which stays until the example has a layout. */
@@ -484,9 +505,14 @@ async function showSession(name) {
   if (count === showCount) reportErrors(runDemo);
 }
 
+const RETRY_DELAY_MS = 2000;
+
 /** Shows why the stream is being reconnected. */
-function showRetry({ category, detail }) {
-  if (category === 'rate_limited') showError('Rate limited. Waiting to retry.', toSentence(detail));
+function showRetry({ code, category, detail, message }) {
+  if (code === 'feed-gap') showFeedGap();
+  else if (category === 'rate_limited') showError('Rate limited. Waiting to retry.', toSentence(detail));
+  // Only a response of the server has a category.
+  else if (category) showError('Request failed. Waiting to retry.', toSentence(message));
   else showUnreachable();
 }
 
@@ -503,7 +529,7 @@ function handleFailure(error) {
     () => {
       if (session === failed && !document.hidden) failed.connect();
     },
-    access.remainingRequests > 2 ? 2000 : 10_000,
+    access.remainingRequests > 2 ? RETRY_DELAY_MS : 10_000,
   );
 }
 
@@ -539,8 +565,23 @@ function saveOwnedSession() {
 const findOwned = matches =>
   [owned, JSON.parse(backend.storage.getItem('owned'))].find(candidate => candidate && matches(candidate));
 
-/** Displays the example or session that the URL fragment names. */
+/** The errors of a server that cannot check any credentials for now. It has not acted on the request. */
+const AUTHENTICATION_OUTAGES = ['access-file-invalid', 'issuer-unavailable'];
+
+/** Displays what the URL names, and tries again while the server cannot check credentials. */
 async function route() {
+  try {
+    await showFragment();
+  } catch (error) {
+    const count = showCount;
+    const retry = () => count === showCount && reportErrors(route);
+    if (AUTHENTICATION_OUTAGES.includes(error.code)) setTimeout(retry, RETRY_DELAY_MS);
+    throw error;
+  }
+}
+
+/** Displays the example or session that the URL fragment names. */
+async function showFragment() {
   const fragment = location.hash.slice(1);
   const [, id, link] = fragment.match(/^session=(\w[\w.-]*)(?:&link=([\w-]+))?$/) ?? [];
   if (!id && fragment.startsWith('session=')) {

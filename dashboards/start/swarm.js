@@ -33,6 +33,14 @@ function describeVerification({ enabled, checks, failed_checks, last_check }) {
   return [state, createNote(`${countOf(rows_probed, 'row')} at ${formatClock(timestamp)} · ${totals}`)];
 }
 
+/** Stands in for the verification after a gap, because a check of an incomplete system proves nothing. */
+function describeFeedGap({ feeds, missed_feed_updates }) {
+  if (!missed_feed_updates) return undefined;
+
+  const names = feeds.filter(({ gaps }) => gaps > 0).map(({ feed }) => feed);
+  return [createState('Not possible', 'error'), createNote(`updates of ${names.join(' and ')} may be missing`)];
+}
+
 function describeDrift({ drift_detections, corrections }) {
   const state = drift_detections
     ? createState(countOf(drift_detections, 'detection'), 'warning')
@@ -133,7 +141,7 @@ export class SwarmPanel {
     const verification = status.verification_state;
     const facts = {
       Owner: describeOwner(status),
-      Verification: verification && describeVerification(verification),
+      Verification: describeFeedGap(status) ?? (verification && describeVerification(verification)),
       Drift: verification && describeDrift(verification),
       Certificate: describeCertificate(status, this.#certificate),
     };

@@ -128,3 +128,26 @@ fn manual_browser_example_stays_exact_across_dropped_connections() {
     assert!(observed["end"].as_str().unwrap().contains("deleted"), "{observed}");
     assert_eq!(observed["errors"], json!([]));
 }
+
+#[test]
+fn start_page_explains_why_it_has_no_solution_and_recovers() {
+    let dir = tempfile::tempdir().unwrap();
+    let file = dir.path().join("access.yaml");
+    let file = file.to_str().unwrap();
+    let key = create_key(file, "owner", "solve,change");
+    let server = Process::start(&["--access", file]);
+    let url = format!("http://{}/", server.address);
+    let observed = run_script("start_page_failures.mjs", &[&url, file, &key]);
+    let text = |pointer: &str| observed.pointer(pointer).unwrap().as_str().unwrap().to_lowercase();
+
+    assert_eq!(observed["errors"], json!([]));
+    assert!(text("/unsolvable/status").contains(&text("/hint")), "{observed}");
+    assert_eq!(observed["unsolvable"]["label"], "Last iterate");
+    assert_eq!(observed["gap"]["shows_x"], false);
+    let facts = text("/gap/facts");
+    assert!(facts.contains("prices") && !facts.contains("passed"), "{facts}");
+    for step in ["solvable", "replaced", "repaired"] {
+        assert_eq!(observed[step]["label"], "Solution", "{step}");
+        assert_eq!(observed[step]["shows_x"], true, "{step}");
+    }
+}
