@@ -161,6 +161,20 @@ def test_agents_join_expire_and_are_removed(server: weir.server.Server) -> None:
     assert error.value.reason == "agent_removed"
 
 
+def test_public_key_may_be_the_text_that_keygen_prints(server: weir.server.Server) -> None:
+    from nacl.signing import SigningKey  # Not installed where only the in-process tests run.
+
+    keys = {"east": SigningKey.generate(), "west": SigningKey.generate()}
+    system = server.live(np.eye(2), b)
+    server.register_agent("east", bytes(keys["east"].verify_key).hex() + "\n")
+    system.join("west", public_key=bytes(keys["west"].verify_key).hex())
+    for row, (name, key) in enumerate(keys.items()):
+        system.report(name, row, 5, sign=signer(key))
+    np.testing.assert_allclose(system.x, [5, 5])
+    with pytest.raises(weir.WeirError, match="public_key"):
+        server.register_agent("bad", "not a key")
+
+
 def test_signed_reports_are_verified_and_weighted(server: weir.server.Server) -> None:
     from nacl.signing import SigningKey  # Not installed where only the in-process tests run.
 

@@ -218,7 +218,9 @@ class RemoteLive(Live):
         """See :attr:`weir.server.RemoteLive.session_id`."""
         return await _threads.run(self._server, lambda: self._system.session_id)
 
-    async def join(self, agent: str, *, public_key: bytes | None = None, time_to_live: float | None = None) -> None:
+    async def join(
+        self, agent: str, *, public_key: bytes | str | None = None, time_to_live: float | None = None
+    ) -> None:
         """See :meth:`weir.server.RemoteLive.join`."""
         join = partial(self._system.join, agent, public_key=public_key, time_to_live=time_to_live)
         await _threads.run(self._server, join)

@@ -90,15 +90,16 @@ class RemoteLive(Live):
         self._require_real("be shared")
         return self._session.share()
 
-    def join(self, agent: str, *, public_key: bytes | None = None, time_to_live: float | None = None) -> None:
+    def join(self, agent: str, *, public_key: bytes | str | None = None, time_to_live: float | None = None) -> None:
         """Make `agent` a member of the system before its first report, which would join too.
 
         Parameters
         ----------
         agent : str
             The name of the agent.
-        public_key : bytes, optional
-            The 32-byte Ed25519 key that verifies its signed reports. Required if the server has an agent list.
+        public_key : bytes or str, optional
+            The Ed25519 key that verifies its signed reports: 32 bytes, or the hexadecimal text that ``weir keygen``
+            prints. Required if the server has an agent list.
         time_to_live : float, optional
             Seconds of silence after which the agent expires and its values are withdrawn, from 0.1 to 86,400. By
             default, the system's `agent_time_to_live` applies. With an agent list, pass it to :meth:`report` instead.

@@ -101,10 +101,15 @@ def list_agents(session: Session) -> list[Agent]:
     ]
 
 
-def join_session(session: Session, agent: str, public_key: bytes | None, time_to_live: float | None) -> None:
+def encode_key(public_key: bytes | str) -> str:
+    """Return the hexadecimal text of a key. The server validates it."""
+    return public_key.strip() if isinstance(public_key, str) else bytes(public_key).hex()
+
+
+def join_session(session: Session, agent: str, public_key: bytes | str | None, time_to_live: float | None) -> None:
     request = {
         "node_id": agent,
-        "public_key": None if public_key is None else bytes(public_key).hex(),
+        "public_key": None if public_key is None else encode_key(public_key),
         "time_to_live_ms": to_milliseconds("time_to_live", time_to_live),
     }
 

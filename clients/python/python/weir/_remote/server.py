@@ -16,7 +16,7 @@ from weir._remote.client import DEFAULT_RETRY_TIMEOUT, Client, Key
 from weir._remote.directory import SessionInfo, create, delete_session, list_sessions, open_existing
 from weir._remote.feeds import Feed, FeedInfo, list_feeds
 from weir._remote.http import ConnectionLost
-from weir._remote.reports import Aggregation, to_milliseconds
+from weir._remote.reports import Aggregation, encode_key, to_milliseconds
 from weir._remote.solve import solve_once
 from weir._solve import (
     Method,
@@ -184,9 +184,9 @@ class Server(Client):
         """List the feeds of the caller's tenant, ordered by name."""
         return list_feeds(self)
 
-    def register_agent(self, agent: str, public_key: bytes) -> None:
-        """Register the 32-byte Ed25519 key with which the server verifies the signed reports of `agent`."""
-        registration = {"node_id": agent, "public_key": bytes(public_key).hex()}
+    def register_agent(self, agent: str, public_key: bytes | str) -> None:
+        """Register the Ed25519 key that verifies the signed reports of `agent`: 32 bytes, or hexadecimal text."""
+        registration = {"node_id": agent, "public_key": encode_key(public_key)}
         self.retry(lambda: self.request_json("POST", "swarm/join", registration))
 
     def open(self, name: str) -> RemoteLive:
