@@ -159,6 +159,19 @@ def test_island_beyond_the_limits_of_its_generators_is_a_violation(
     assert grid.what_if([]).base_violations == len(violated)
 
 
+def test_worst_loadings_report_an_island_violation_whatever_its_case_is_named(feeder: Any) -> None:
+    grid = weir.from_pandapower(feeder)
+    cases = [weir.Case(name).outage("line 0", slack="distributed") for name in ("storm", None, "line 0")]
+    table = grid.worst_loadings(["gen 0", *cases])
+
+    # "gen 0" takes a third of the missing 90 MW, on top of its 5 MW, and may supply 10 MW.
+    excess = table.island_excess_mw.dropna()
+    assert excess.to_dict() == pytest.approx({("line", 0): 25, ("case", 1): 25, ("case", 2): 25})
+    assert table.name["case", 1] == "storm"
+    assert table.causes_island.tolist() == [True, False, True, True]
+    assert table.loc["line"].index.equals(feeder.line.index)
+
+
 @pytest.mark.parametrize("load", [40.0, 100.0])
 def test_slack_generator_beyond_its_limits_is_a_violation_once_it_runs_an_island(
     pp: Any, backend: Backend, feeder: Any, load: float

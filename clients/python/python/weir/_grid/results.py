@@ -159,14 +159,21 @@ class Branches:
 
         own_case = find(self.devices, cases.names)
         losses = np.append(envelope.losses()[..., 0], np.full((1, 3), np.nan), 0)
-        load, generation, excess = losses[own_case].T
-        return self.table(
-            **_loading_columns(base[:, 0], percent[:, 0], cause[:, 0], cases),
-            causes_island=np.append(has_island, False)[own_case],
-            lost_load_mw=load,
-            lost_generation_mw=generation,
-            island_excess_mw=excess,
-        )
+        has_island = np.append(has_island, False)
+
+        def island_columns(numbers: Array) -> dict[str, Array]:
+            load, generation, excess = losses[numbers].T
+            powers = {"lost_load_mw": load, "lost_generation_mw": generation, "island_excess_mw": excess}
+            return {"causes_island": has_island[numbers], **powers}
+
+        loadings = _loading_columns(base[:, 0], percent[:, 0], cause[:, 0], cases)
+        table = self.table(**loadings, **island_columns(own_case))
+
+        # No loading shows the violation of a generator, so each case that has one needs a row.
+        unlisted = np.setdiff1d(np.flatnonzero(losses[:, 2] > 0), own_case)
+        if not len(unlisted):
+            return table
+        return _with_case_rows(table, unlisted, cases, island_columns(unlisted))
 
     def series(self, envelopes: Iterable[Envelope], steps: Any, cases: CaseNames) -> LoadingSeries:
         """Join the `envelopes` of consecutive `steps`."""
@@ -189,6 +196,16 @@ class Branches:
             _device_names=cases.device_names,
             _cases=cause.T,
         )
+
+
+def _with_case_rows(
+    table: pandas.DataFrame, numbers: Array, cases: CaseNames, columns: dict[str, Array]
+) -> pandas.DataFrame:
+    """Append to a table of branches a row for each of the cases `numbers`, with `columns` and without loadings."""
+    pandas = import_module("pandas")
+    index = pandas.MultiIndex.from_product([["case"], numbers], names=table.index.names)
+    rows = pandas.DataFrame({"name": cases.names[numbers], **columns}, index)
+    return pandas.concat([table, rows])
 
 
 def _lowest_share(edges: Any, cases: list[Any]) -> Vector:
