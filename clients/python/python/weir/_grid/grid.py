@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from importlib import import_module
 from typing import TYPE_CHECKING, Any, cast
 
@@ -16,7 +16,7 @@ from weir._grid.actions import Action, DeviceMethods, as_devices
 from weir._grid.balances import Selection
 from weir._grid.devices import BRANCHES, TABLES, Devices, DevicesLike, Slack, is_device_pair
 from weir._grid.islands import island_outputs
-from weir._grid.names import ByDevice
+from weir._grid.names import ByDevice, bus_numbers
 from weir._grid.plans import CaseLike, CasesLike, as_case, as_cases
 from weir._grid.profiles import read_profiles
 from weir._grid.results import Branches, CaseNames, LoadingSeries, compare_with_ac, largest_losses, to_net
@@ -25,9 +25,11 @@ from weir._grid.state import State
 from weir._grid.table import Flows, Table, difference
 from weir._grid.topology import Topology
 from weir._grid.validation import listing
+from weir._live.definition import output_documents
 from weir._live.in_process import InProcessBackend
-from weir._live.names import EdgeId, aligned, has_labels, per_item, unknown_name
+from weir._live.names import EdgeId, aligned, as_list, has_labels, per_item, unknown_name
 from weir._live.network import NetworkBackend
+from weir._live.numbered import AmbiguousNumbers, integers_in
 from weir._live.outputs import Document, OutputValues, title
 from weir._live.system import Live
 from weir._live.what_if import Case, Report, WhatIfResults, as_count, report_document, worst_of_both
@@ -65,6 +67,12 @@ def from_pandapower(net: pandapowerNet, *, server: Server | None = None, **optio
         controllers other than those of taps in service.
     """
     topology = Topology(State(Devices(net)))
+    if options.get("outputs") is not None:
+        options["outputs"] = as_list(options["outputs"])  # An iterator can be read only once.
+        numbers = bus_numbers(topology, topology.table.labels)
+        for output in output_documents(options["outputs"]):
+            numbers.reject(output["indices"])
+
     grid = cast(Grid, topology.table.open(network if server is None else server.network, **options))
     grid.__class__ = Grid if server is None else RemoteGrid
 
@@ -88,7 +96,8 @@ class Grid(DeviceMethods, Live):
     ``max_loading_percent_nminus1`` takes the place of ``max_loading_percent``.
 
     Buses that closed switches join are one node, to which each of them refers, unless one of these switches has a
-    rating. A bus without supply has no node.
+    rating. A bus without supply has no node. An integer is a position, and is rejected if a bus or a line at another
+    position has it as its pandapower index.
 
     ``outputs`` and the report of a case can also name a bus coupler, whose flow is positive from its ``bus``, or any
     injection, such as an external grid. It has pandapower's sign, and that of an HVDC link is ``p_from_mw``.
@@ -101,14 +110,26 @@ class Grid(DeviceMethods, Live):
     """The version of the system that `_topology` describes. One statement sets both, so Ctrl-C cannot split them."""
     _is_foreign: bool
     """Whether the session had been changed before it was opened, so that the state of its devices is unknown."""
+    _bus_numbers: AmbiguousNumbers | None = None
+    """Computed when an integer is first used after a change of the topology."""
 
     @property
     def _network(self) -> NetworkBackend:
-        return cast(NetworkBackend, ByDevice(self._backend.network, self._topology))
+        return cast(NetworkBackend, ByDevice(self._backend.network, self._topology, self._check_nodes))
+
+    def _check_nodes(self, ids: Sequence[Any]) -> None:
+        """Reject an integer that could be a bus or a position."""
+        if not any(isinstance(item, int) for item in ids):
+            return
+        with self._backend.lock:
+            if self._bus_numbers is None:
+                self._bus_numbers = bus_numbers(self._topology, self.labels or ())
+            self._bus_numbers.reject(ids)
 
     def _indices(self, index: Any, name: str) -> Array:
         if is_device_pair(index) or (isinstance(index, list) and any(map(is_device_pair, index))):
             index = [self._topology.state.devices.find(bus, ("bus",)) for bus in as_devices(index)]
+        self._check_nodes(integers_in(index))
         return super()._indices(index, name)
 
     def _resolve_entries(self, index: Any, value: Any) -> Any:
@@ -148,6 +169,7 @@ class Grid(DeviceMethods, Live):
 
     def _move(self, old: Table, new: Topology) -> Document:
         new.state.is_set[:] = False
+        self._bus_numbers = None
         update = difference(old, new.table)
         if update:
             self._backend.network.edit(update)
@@ -279,7 +301,8 @@ class Grid(DeviceMethods, Live):
         """
         selection = report_document(report)
         with self._backend.lock:
-            screening = Screening(self._current(), self._backend.network, self._known_version, cases, selection)
+            base = self._current()
+            screening = Screening(base, self._backend.network, self._known_version, cases, selection, self._check_nodes)
         return WhatIfResults(screening.results(), is_counted=selection == "limits")
 
     def _snapshot(self) -> tuple[Topology, Flows]:
@@ -308,6 +331,8 @@ class Grid(DeviceMethods, Live):
             ``lost_load_mw`` and ``lost_generation_mw`` are those of that case, or NaN if there is none. So is
             ``island_excess_mw``, by which the generators of islands that keep running are outside their power limits.
             ``limit_percent`` is the N-1 limit if all cases are outages, and otherwise the lowest limit that applies.
+            Any other case with such an excess adds a row with the ``element`` ``"case"``, its position in `cases` as
+            the ``index``, its ``name``, and no loadings.
         """
         base, solver = self._snapshot()
         listed = as_cases(base, cases)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Generator
+from collections.abc import Callable, Generator, Iterable, Sequence
 from contextlib import closing
 from typing import Any
 
@@ -12,6 +12,7 @@ from weir._grid.devices import BRANCHES, Devices
 from weir._grid.topology import Topology
 from weir._live.names import unknown_name
 from weir._live.network import NetworkBackend
+from weir._live.numbered import AmbiguousNumbers, ambiguous_number
 from weir._live.outputs import Document, OutputValues, WatchSource
 
 
@@ -36,9 +37,21 @@ def node_label(topology: Topology, item: Any) -> Any:
     return item
 
 
+def bus_numbers(topology: Topology, labels: Iterable[str]) -> AmbiguousNumbers:
+    """Return the indices of ``net.bus`` that differ from the position of their node among the solver's `labels`."""
+    devices = topology.state.devices
+    positions = {label: position for position, label in enumerate(labels)}
+    numbers = AmbiguousNumbers("node", [])
+    for number, bus, node in zip(devices.net.bus.index.tolist(), devices.buses.device, topology.node.tolist()):
+        numbers.record(number, bus, positions.get(topology.table.labels[node]) if node >= 0 else None)
+    return numbers
+
+
 def edge_name(topology: Topology, item: Any, weight: float | None = None) -> Any:
     """Return the name of the edge of a branch or a switch, which must be able to take a new `weight`."""
     devices = topology.state.devices
+    if isinstance(item, int) and devices.edge_rows.get(f"line {item}", item) != item:
+        raise ambiguous_number("edge", item, f"line {item}")
     if isinstance(item, int) and item < len(devices.edge_rows):
         item = devices.edges.name[item]  # The solver's order changes when buses split.
 
@@ -86,11 +99,17 @@ def edge_row(topology: Topology, update: Document) -> int:
 
 
 class ByDevice:
-    """A :class:`NetworkBackend` that also accepts devices in place of labels and names."""
+    """A :class:`NetworkBackend` that also accepts devices in place of labels and names.
 
-    def __init__(self, network: NetworkBackend, topology: Topology) -> None:
+    `check_nodes` raises an error for a list of nodes with an integer that could be a bus or a position.
+    """
+
+    def __init__(
+        self, network: NetworkBackend, topology: Topology, check_nodes: Callable[[Sequence[Any]], None]
+    ) -> None:
         self._network = network
         self._topology = topology
+        self._check_nodes = check_nodes
 
     def __getattr__(self, name: str) -> Any:
         return getattr(self._network, name)
@@ -99,6 +118,7 @@ class ByDevice:
         return [edge_name(self._topology, item) for item in ids] if isinstance(ids, list) else ids
 
     def _nodes(self, ids: list[Any]) -> list[Any]:
+        self._check_nodes(ids)
         return [node_label(self._topology, item) for item in ids]
 
     def locate(self, ids: list[Any]) -> Array:
@@ -108,6 +128,8 @@ class ByDevice:
         if document.keys() - {"edge_updates", "limits", "outputs"}:
             hint = "use outage, or edit the net and call update(net)"
             raise InvalidOption("the nodes and edges of a grid follow from its devices", "invalid_request", hint)
+        for output in document.get("outputs", ()):
+            self._check_nodes(output["indices"])
         for field, key in (("edge_updates", "edge"), ("limits", "output")):
             for item in document.get(field, ()):
                 item[key] = edge_name(self._topology, item[key], item.get("weight"))

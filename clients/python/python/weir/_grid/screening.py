@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable, Sequence
 from functools import cached_property
 from typing import Any, NamedTuple
 
@@ -49,7 +50,13 @@ class Screening:
     """One query, whose `results` refer back to it."""
 
     def __init__(
-        self, base: Topology, network: NetworkBackend, version: int, cases: CasesLike, report: str | Document
+        self,
+        base: Topology,
+        network: NetworkBackend,
+        version: int,
+        cases: CasesLike,
+        report: str | Document,
+        check_nodes: Callable[[Sequence[Any]], None],
     ) -> None:
         devices = base.state.devices
         listed = report.get("outputs") if isinstance(report, dict) else None
@@ -74,7 +81,7 @@ class Screening:
             if "entries" in report:
                 _check_has_angles(query)
 
-        solver = ByDevice(self._limits.open(network), base)
+        solver = ByDevice(self._limits.open(network), base, check_nodes)
         self._raw: RawResults = solver.what_if(query, {"outputs": self._selection.ids} if self._balances else report)
         if self._limits.differ:
             self._raw = self._raw._replace(version=version)

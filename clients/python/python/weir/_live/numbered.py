@@ -32,8 +32,13 @@ class AmbiguousNumbers:
         """Record new names. A position that is not an integer is unknown."""
         for name, position in zip(names, positions):
             match = INTEGER.fullmatch(name)
-            if match and int(match[1]) != position:
-                self._names[int(match[1])] = name
+            if match:
+                self.record(int(match[1]), name, position)
+
+    def record(self, number: int, name: str, position: object) -> None:
+        """Record that `number` could mean `name`, which is at `position`."""
+        if number != position:
+            self._names[number] = name
 
     def reject(self, ids: Iterable[object]) -> None:
         """Raise :class:`InvalidSystem` if one of `ids` is such an integer."""
@@ -41,11 +46,19 @@ class AmbiguousNumbers:
             return
         for item in ids:
             if isinstance(item, int) and item in self._names:
-                name = self._names[item]
-                detail = f"{item} could mean the {self._kind} `{name}` or the index {item}"
-                raise InvalidSystem(
-                    detail, "invalid_system", f'refer to each {self._kind} by a string, such as "{name}"'
-                )
+                raise ambiguous_number(self._kind, item, self._names[item])
+
+
+def ambiguous_number(kind: str, number: int, name: str) -> InvalidSystem:
+    detail = f"{number} could mean the {kind} `{name}` or the index {number}"
+    return InvalidSystem(detail, "invalid_system", f'refer to each {kind} by a string, such as "{name}"')
+
+
+def integers_in(index: IndexLike) -> list[int]:
+    """Return the integers of a NumPy-style index without labels. `Live._indices` splits up one with labels."""
+    if has_labels(index) or (numbers := np.asarray(index)).dtype.kind not in "iu":
+        return []
+    return list(numbers.ravel().tolist())
 
 
 class NumberedLive(Live):
@@ -59,9 +72,7 @@ class NumberedLive(Live):
         return cast(NetworkBackend, _CheckedNetwork(self._backend.network, self._nodes, self._edges))
 
     def _indices(self, index: IndexLike, name: str) -> Array:
-        # The base class calls this again for each number among labels.
-        if not has_labels(index) and (numbers := np.asarray(index)).dtype.kind in "iu":
-            self._nodes.reject(numbers.ravel().tolist())
+        self._nodes.reject(integers_in(index))
         return super()._indices(index, name)
 
 
