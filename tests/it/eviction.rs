@@ -15,12 +15,12 @@ use weir_protocol::stream::follow::Follow;
 use weir_protocol::stream::frame::{EndReason, Frame, FrameBody};
 use weir_protocol::stream::options::StreamOptions;
 use weir_runtime::config::NodeConfig;
-use weir_runtime::storage::Storage;
 use weir_session::error::NodeError;
 use weir_session::query::Unknowns;
 use weir_session::solve::{SourcedUpdate, UpdateVerdict};
 use weir_solver::advanced::{LinearSystem, Mode, SolverExt};
 use weir_solver::{Change, Options, Solver, Update, gallery};
+use weir_store::Storage;
 use weir_stream::frame_channel::{ClientSocket, FrameReceiver};
 
 use crate::shared_storage::SharedStorage;

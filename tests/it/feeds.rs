@@ -11,8 +11,6 @@ use weir_protocol::feeds::FeedCursor;
 use weir_protocol::stream::options::StreamOptions;
 use weir_runtime::clock::Clock;
 use weir_runtime::config::NodeConfig;
-use weir_runtime::feed_log::FeedError;
-use weir_runtime::storage::Storage;
 use weir_session::error::NodeError;
 use weir_session::solve::SourcedUpdate;
 use weir_simulation::cluster::store::Store;
@@ -20,6 +18,8 @@ use weir_simulation::scenario::StorePlan;
 use weir_simulation::scenario::duration::ScenarioDuration;
 use weir_solver::advanced::{Mode, SolverExt};
 use weir_solver::{Change, Options, Solver, Update, gallery};
+use weir_store::Storage;
+use weir_store::feed_log::FeedError;
 
 use crate::support::storage::HOUR;
 use crate::support::system::{TestSystem, eventually_async};

@@ -26,13 +26,13 @@ use weir_runtime::environment::Environment;
 use weir_runtime::origin::Scope;
 use weir_runtime::recorder::{EventSink, Record, Recorder};
 use weir_runtime::stopwatch::WorkCost;
-use weir_runtime::storage::Storage;
 use weir_runtime::timeline::Timeline;
 use weir_session::error::NodeError;
 use weir_simulation::cluster::store::Store;
 use weir_simulation::scenario::StorePlan;
 use weir_solver::advanced::{LinearSystem, Mode, SolverExt};
 use weir_solver::{Options, Solver, gallery};
+use weir_store::Storage;
 use weir_stream::frame_channel::ClientSocket;
 
 use crate::shared_storage::SharedStorage;

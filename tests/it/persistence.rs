@@ -10,11 +10,11 @@ use weir_protocol::storage::record::{SessionRecord, updates_from_bytes};
 use weir_protocol::stream::frame::FrameBody;
 use weir_protocol::stream::options::StreamOptions;
 use weir_runtime::config::NodeConfig;
-use weir_runtime::storage::Storage;
 use weir_session::error::NodeError;
 use weir_session::solve::SourcedUpdate;
 use weir_solver::advanced::{Mode, SolverExt};
 use weir_solver::{Change, Options, Solver, Update, gallery};
+use weir_store::Storage;
 use weir_stream::frame_channel::{ClientSocket, FrameReceiver};
 
 use crate::shared_storage::{CommitFault, SharedStorage};

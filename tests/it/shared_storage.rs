@@ -10,9 +10,9 @@ use weir_policy::access::Tenant;
 use weir_policy::ids::SessionId;
 use weir_policy::roster::{Roster, RosterChange};
 use weir_runtime::clock::Clock;
-use weir_runtime::feed_log::FeedLog;
-use weir_runtime::storage::folder::FolderStorage;
-use weir_runtime::storage::{
+use weir_store::feed_log::FeedLog;
+use weir_store::folder::FolderStorage;
+use weir_store::{
     AcquireOutcome, Storage, StorageError, StorageWrite, StoredSession, WriteFailures, fail_all,
 };
 

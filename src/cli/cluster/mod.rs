@@ -13,8 +13,8 @@ use futures_util::FutureExt;
 use futures_util::future::join_all;
 use weir_policy::quorum::quorum_size;
 use weir_runtime::clock::Clock;
-use weir_runtime::storage::redis::RedisStorage;
 use weir_runtime::tasks::race;
+use weir_store::redis::RedisStorage;
 
 use self::child_process::{ChildProcess, POLL_INTERVAL};
 use crate::cli::duration::parse_lease;

@@ -13,7 +13,7 @@ use weir_policy::quota::{Limit, Quota};
 use weir_protocol::access_file::{AccessDefaults, parse_request_limit, parse_stream_limit};
 use weir_runtime::clock::Clock;
 use weir_runtime::entropy::Entropy;
-use weir_runtime::storage::{SharedSecret, Storage};
+use weir_store::{SharedSecret, Storage};
 
 use crate::cli::key_variable;
 

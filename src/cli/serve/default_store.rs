@@ -5,7 +5,7 @@ use std::io;
 use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
-use weir_runtime::storage::folder::FolderStorage;
+use weir_store::folder::FolderStorage;
 
 /// The folders contain user data and secrets, so only their owner may read them.
 const FOLDER_MODE: u32 = 0o700;

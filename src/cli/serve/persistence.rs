@@ -13,9 +13,9 @@ use weir_policy::durability::Durability;
 use weir_policy::ids::{NodeId, PublicKey};
 use weir_runtime::clock::Clock;
 use weir_runtime::entropy::Entropy;
-use weir_runtime::storage::folder::FolderStorage;
-use weir_runtime::storage::redis::{NodeIdentity, RedisStorage, RedisUrl};
-use weir_runtime::storage::{Storage, StorageError};
+use weir_store::folder::FolderStorage;
+use weir_store::redis::{NodeIdentity, RedisStorage, RedisUrl};
+use weir_store::{Storage, StorageError};
 
 use crate::cli::address::parse_reachable;
 use crate::cli::duration::{parse_lease, parse_limit};

@@ -9,8 +9,8 @@ use weir_node::{Node, NodeParts};
 use weir_policy::ids::{NodeId, PublicKey};
 use weir_runtime::config::NodeConfig;
 use weir_runtime::keyring::Keyring;
-use weir_runtime::storage::Storage;
 use weir_solver::advanced::ByteSize;
+use weir_store::Storage;
 use weir_telemetry::TelemetryConfig;
 
 use crate::cli::memory::MemoryLimit;

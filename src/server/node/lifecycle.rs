@@ -23,12 +23,12 @@ use weir_runtime::keyring::Keyring;
 use weir_runtime::links::Links;
 use weir_runtime::recorder::Recorder;
 use weir_runtime::stopwatch::WorkCost;
-use weir_runtime::storage::Storage;
 use weir_runtime::tasks::{Spawner, TaskHost};
 use weir_runtime::traced_message::{Label, Role};
 use weir_runtime::watched::Watched;
 use weir_session::error::NodeError;
 use weir_session::session_index::SessionIndex;
+use weir_store::Storage;
 use weir_telemetry::{Telemetry, TelemetryConfig};
 
 use crate::actors::failover_supervisor::FailoverSupervisor;

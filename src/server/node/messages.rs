@@ -21,11 +21,11 @@ use weir_protocol::storage::record::Checkpoint;
 use weir_protocol::stream::options::StreamOptions;
 use weir_runtime::moment::Moment;
 use weir_runtime::origin::Origin;
-use weir_runtime::storage::{AcquireOutcome, Contact, NodeAddress, StorageError, StoredSession};
 use weir_session::error::NodeError;
 use weir_session::handle::SessionHandle;
 use weir_session::messages::{ImportedState, RestoredState, RunQuantum, RunSetup};
 use weir_solver::Solver;
+use weir_store::{AcquireOutcome, Contact, NodeAddress, StorageError, StoredSession};
 use weir_stream::frame_channel::FrameSender;
 
 use crate::unreadable::Unreadable;

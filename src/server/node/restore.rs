@@ -9,10 +9,10 @@ use weir_policy::names::NameKey;
 use weir_protocol::storage::record::SessionRecord;
 use weir_runtime::event::Event;
 use weir_runtime::origin::Scope;
-use weir_runtime::storage::{AcquireOutcome, StorageError, StoredSession};
 use weir_session::error::NodeError;
 use weir_session::prepared::PreparedSession;
 use weir_session::restore::{self, RecoveryError, RestoredSession};
+use weir_store::{AcquireOutcome, StorageError, StoredSession};
 
 use crate::Node;
 use crate::messages::{

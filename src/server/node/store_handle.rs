@@ -7,9 +7,9 @@ use actix::Addr;
 use weir_policy::durability::{Durability, StoreActivity};
 use weir_runtime::environment::Environment;
 use weir_runtime::moment::Moment;
-use weir_runtime::storage::Storage;
 use weir_session::actor::StoreLink;
 use weir_session::write_queue::WriteQueue;
+use weir_store::Storage;
 
 use crate::Node;
 use crate::actors::lease::{Lease, LeaseRenewer};

@@ -14,10 +14,8 @@ use weir_runtime::event::Event;
 use weir_runtime::moment::Moment;
 use weir_runtime::recorder::Recorder;
 use weir_runtime::seeded_bug::SeededBug;
-use weir_runtime::storage::{
-    Contact, LeaseRenewal, NodeAddress, Peer, StorageError, WriteFailures,
-};
 use weir_session::error::NodeError;
+use weir_store::{Contact, LeaseRenewal, NodeAddress, Peer, StorageError, WriteFailures};
 
 use crate::takeovers::RecentTakeovers;
 

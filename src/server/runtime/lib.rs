@@ -1,4 +1,4 @@
-//! A node's interfaces to the outside world: time, randomness, work cost, settings, storage, links
+//! A node's interfaces to the outside world: time, randomness, work cost, settings, links
 //! and event recording. The server and the simulator use the same types.
 
 #![warn(clippy::print_stderr, clippy::print_stdout)]
@@ -10,7 +10,6 @@ pub mod config;
 pub mod entropy;
 pub mod environment;
 pub mod event;
-pub mod feed_log;
 pub mod file_version;
 pub mod keyring;
 pub mod ledger;
@@ -23,7 +22,6 @@ pub mod recorder;
 pub mod recording;
 pub mod seeded_bug;
 pub mod stopwatch;
-pub mod storage;
 pub mod system_files;
 pub mod tasks;
 pub mod timeline;

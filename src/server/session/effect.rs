@@ -16,9 +16,9 @@ use weir_policy::tenant_quota::QuotaError;
 use weir_protocol::stream::frame::EndReason;
 use weir_runtime::event::{Event, LeaveReason};
 use weir_runtime::origin::SpanIds;
-use weir_runtime::storage::StorageError;
 use weir_solver::CancelToken;
 use weir_solver::advanced::{Outcome, SetupJob};
+use weir_store::StorageError;
 use weir_stream::publisher::NumberedBody;
 
 use crate::error::NodeError;

@@ -12,10 +12,10 @@ use weir_policy::ids::{SessionId, SessionName};
 use weir_policy::names::NameError;
 use weir_policy::request_memory::MemoryError;
 use weir_protocol::problem::{Problem, ProblemKind};
-use weir_runtime::feed_log::FeedError;
-use weir_runtime::storage::{NodeAddress, StorageError};
 use weir_solver::NetworkError;
 use weir_solver::advanced::{ByteSize, Diagnosis};
+use weir_store::feed_log::FeedError;
+use weir_store::{NodeAddress, StorageError};
 
 /// `Retry-After` for a condition that ends when the requests in progress complete.
 const SHORT_RETRY: Duration = Duration::from_secs(1);

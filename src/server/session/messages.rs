@@ -36,12 +36,12 @@ use weir_protocol::verification::certification::{
     CertificateRequest, Certification, ValidatorOutcome,
 };
 use weir_runtime::event::LeaveReason;
-use weir_runtime::feed_log::FeedId;
 use weir_runtime::moment::Moment;
 use weir_runtime::origin::{Origin, Scope, SpanIds};
-use weir_runtime::storage::StorageError;
 use weir_solver::advanced::{Replica, SetupJob};
 use weir_solver::{CancelToken, Solver, Update};
+use weir_store::StorageError;
+use weir_store::feed_log::FeedId;
 use weir_stream::frame_channel::FrameSender;
 use weir_stream::publisher::Audience;
 

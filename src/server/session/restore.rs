@@ -15,8 +15,8 @@ use weir_protocol::storage::record::{
     updates_from_bytes,
 };
 use weir_protocol::values::timestamp::Timestamp;
-use weir_runtime::storage::StoredSession;
 use weir_solver::advanced::{LinearSystem, SolverExt, SystemError, replay};
+use weir_store::StoredSession;
 
 use crate::messages::{ImportedState, RestoredState};
 use crate::prepared::PreparedSession;

@@ -7,9 +7,9 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tokio::sync::{Notify, mpsc};
 use weir_policy::ids::PublicKey;
 use weir_runtime::links::Links;
-use weir_runtime::storage::Contact;
 use weir_runtime::tasks::{Spawner, race};
 use weir_runtime::watched::Watched;
+use weir_store::Contact;
 
 use crate::chunk::MessageError;
 use crate::connection::{

@@ -3,10 +3,10 @@
 use std::path::Path;
 
 use weir_runtime::clock::Clock;
-use weir_runtime::feed_log::FeedLog;
-use weir_runtime::storage::Storage;
-use weir_runtime::storage::folder::FolderStorage;
-use weir_runtime::storage::local_feeds::LocalFeeds;
+use weir_store::Storage;
+use weir_store::feed_log::FeedLog;
+use weir_store::folder::FolderStorage;
+use weir_store::local_feeds::LocalFeeds;
 
 use crate::support::storage::HOUR;
 use crate::support::storage::feeds::{NO_LIMIT, check_feed_contract, check_limits, entry, feed};

@@ -5,7 +5,7 @@ mod simulated;
 
 use std::process::Command;
 
-use weir_runtime::storage::folder::FolderStorage;
+use weir_store::folder::FolderStorage;
 
 use crate::support::storage::check_contract;
 

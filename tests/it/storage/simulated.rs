@@ -8,12 +8,12 @@ use tokio::runtime::Runtime;
 use weir_policy::ids::{NodeId, SessionId};
 use weir_protocol::values::timestamp::Timestamp;
 use weir_runtime::clock::Clock;
-use weir_runtime::feed_log::FeedError;
-use weir_runtime::storage::Storage;
 use weir_runtime::timeline::Timeline;
 use weir_simulation::cluster::store::Store;
 use weir_simulation::scenario::StorePlan;
 use weir_simulation::scenario::duration::ScenarioDuration;
+use weir_store::Storage;
+use weir_store::feed_log::FeedError;
 
 use crate::support::storage::feeds::{NO_LIMIT, check_feed_contract, entry, feed};
 use crate::support::storage::holds::check_holds;

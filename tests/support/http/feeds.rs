@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 
 use serde_json::{Value, json};
-use weir_runtime::feed_log::MAX_FEED_BYTES;
+use weir_store::feed_log::MAX_FEED_BYTES;
 
 use crate::support::http::access::problem_code;
 use crate::support::http::client::{get, post_json, request};

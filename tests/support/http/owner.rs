@@ -14,8 +14,8 @@ use rustix::process::Signal;
 use serde_json::Value;
 use weir_policy::ids::PublicKey;
 use weir_runtime::config::NodeConfig;
-use weir_runtime::storage::Storage;
-use weir_runtime::storage::redis::{NodeIdentity, RedisStorage};
+use weir_store::Storage;
+use weir_store::redis::{NodeIdentity, RedisStorage};
 
 use crate::support::http::process::Process;
 use crate::support::redis::Redis;

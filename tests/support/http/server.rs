@@ -10,7 +10,7 @@ use weir_http::server::{HttpConfig, bind, serve_on_socket};
 use weir_node::{Node, NodeParts};
 use weir_runtime::config::NodeConfig;
 use weir_runtime::links::tls::TlsLinks;
-use weir_runtime::storage::Storage;
+use weir_store::Storage;
 
 use crate::support::http::owner::{Owner, is_relayed};
 use crate::support::system::TestSystem;

@@ -5,7 +5,7 @@ use std::time::Duration;
 use weir_policy::access::Tenant;
 use weir_policy::ids::{FeedName, FeedPosition};
 use weir_protocol::feeds::FeedSummary;
-use weir_runtime::feed_log::{
+use weir_store::feed_log::{
     AppendOutcome, ENTRY_OVERHEAD_BYTES, Entry, FeedError, FeedId, FeedLog, MAX_FEED_BYTES,
     MAX_FEEDS, MAX_TOMBSTONES, NewEntry, Page,
 };

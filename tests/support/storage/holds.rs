@@ -4,9 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use weir_policy::ids::{FeedPosition, SessionId, SessionName};
-use weir_runtime::feed_log::{
-    FeedError, FeedLog, FollowerId, Hold, MAX_FEED_BYTES, MAX_TOMBSTONES,
-};
+use weir_store::feed_log::{FeedError, FeedLog, FollowerId, Hold, MAX_FEED_BYTES, MAX_TOMBSTONES};
 
 use crate::support::TestRng;
 use crate::support::storage::feeds::{NO_LIMIT, entry, feed, read_all_after};

@@ -10,8 +10,8 @@ use std::time::Duration;
 use weir_policy::access::Tenant;
 use weir_policy::ids::{PublicKey, SessionId, SystemVersion};
 use weir_policy::roster::{Roster, RosterChange};
-use weir_runtime::storage::folder::FolderStorage;
-use weir_runtime::storage::{AcquireOutcome, Storage, StorageError, StorageWrite, StoredSession};
+use weir_store::folder::FolderStorage;
+use weir_store::{AcquireOutcome, Storage, StorageError, StorageWrite, StoredSession};
 
 pub(crate) const HOUR: Duration = Duration::from_secs(3_600);
 

@@ -10,7 +10,7 @@ use weir_policy::history::VersionRange;
 use weir_policy::ids::{SessionId, SessionName, SystemVersion};
 use weir_policy::names::{Binding, NameChange, NameKey};
 use weir_policy::ownership::Ownership;
-use weir_runtime::storage::{
+use weir_store::{
     AcquireOutcome, Contact, Deletion, LeaseStore, Storage, StorageError, StorageWrite,
     StoredSession,
 };

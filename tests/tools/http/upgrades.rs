@@ -5,7 +5,7 @@ use std::fs;
 use std::process::Command;
 
 use weir_policy::ids::SessionId;
-use weir_runtime::storage::layout::{FOLDER_LAYOUTS, REDIS_LAYOUTS};
+use weir_store::layout::{FOLDER_LAYOUTS, REDIS_LAYOUTS};
 
 use crate::http::swarm::node::{LONG_LEASE, Node};
 use crate::support::http::client::{get, post_json, request};

@@ -12,10 +12,10 @@ use weir_policy::ids::{PublicKey, SessionId};
 use weir_protocol::stream::follow::Follow;
 use weir_runtime::links::tls::TlsLinks;
 use weir_runtime::links::{ByteStream, Links};
-use weir_runtime::storage::Storage;
-use weir_runtime::storage::redis::{NodeIdentity, RedisStorage};
 use weir_session::error::NodeError;
 use weir_session::query::{GetStatus, Query, QueryResult, ReadSolution, Unknowns};
+use weir_store::Storage;
+use weir_store::redis::{NodeIdentity, RedisStorage};
 use weir_swarm::chunk::{ChunkKind, ChunkReader, MAX_CHUNK_BYTES, MAX_MESSAGE_BYTES, write_chunk};
 use weir_swarm::message::{
     CallId, Message, Operation, Reply, Request, Response, SessionRequest, Subscription, VERSION,

@@ -17,10 +17,10 @@ use weir_protocol::stream::follow::Follow;
 use weir_protocol::stream::ndjson::write_frame;
 use weir_runtime::config::NodeConfig;
 use weir_runtime::links::tls::TlsLinks;
-use weir_runtime::storage::redis::{NodeIdentity, RedisStorage};
 use weir_simulation::runner;
 use weir_simulation::scenario::Scenario;
 use weir_solver::{MethodName, gallery};
+use weir_store::redis::{NodeIdentity, RedisStorage};
 use weir_stream::frame_channel::{ClientSocket, FrameReceiver};
 
 use crate::support::live_sessions::{accepted, add_cost, live_session};

@@ -2,8 +2,8 @@
 
 use weir_policy::ids::FeedPosition;
 use weir_runtime::clock::Clock;
-use weir_runtime::feed_log::{AppendOutcome, FeedError, Hold};
-use weir_runtime::storage::Storage;
+use weir_store::Storage;
+use weir_store::feed_log::{AppendOutcome, FeedError, Hold};
 
 use crate::storage::open_storage;
 use crate::support::redis::Redis;

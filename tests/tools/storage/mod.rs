@@ -13,8 +13,8 @@ use weir_policy::ids::{PublicKey, SessionId, SessionName, SystemVersion};
 use weir_policy::names::{Binding, NameChange, NameKey, NameTable};
 use weir_policy::ownership::Ownership;
 use weir_runtime::clock::Clock;
-use weir_runtime::storage::redis::{NodeIdentity, RedisStorage};
-use weir_runtime::storage::{AcquireOutcome, Storage, StorageError, StorageWrite};
+use weir_store::redis::{NodeIdentity, RedisStorage};
+use weir_store::{AcquireOutcome, Storage, StorageError, StorageWrite};
 
 use crate::http::swarm::proxy::{PartitionMode, Proxy};
 use crate::support::TestRng;

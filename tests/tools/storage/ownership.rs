@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use weir_runtime::storage::Storage;
-use weir_runtime::storage::redis::{NodeIdentity, RedisStorage};
+use weir_store::Storage;
+use weir_store::redis::{NodeIdentity, RedisStorage};
 
 use super::identity;
 use crate::support::redis::Redis;

@@ -14,7 +14,7 @@ use weir_policy::tenant_quota::SharedQuotas;
 use weir_protocol::access_file::{KEY_PREFIX, KeyHash};
 use weir_protocol::problem::{Problem, ProblemKind};
 use weir_runtime::clock::Clock;
-use weir_runtime::storage::SharedSecret;
+use weir_store::SharedSecret;
 
 use crate::access::config::{AccessConfig, ConfigLoader, KeySource, KeySourceError};
 use crate::access::credential::{Credential, Identity, unix_seconds};

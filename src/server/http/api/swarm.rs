@@ -6,8 +6,8 @@ use weir_node::Membership;
 use weir_policy::access::Permission;
 use weir_protocol::problem::ProblemKind;
 use weir_protocol::status::{SwarmNode, SwarmStatus};
-use weir_runtime::storage::Peer;
 use weir_session::error::NodeError;
+use weir_store::Peer;
 
 use crate::access::{Access, AccessRule};
 use crate::endpoint::Endpoint;

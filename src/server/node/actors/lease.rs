@@ -12,9 +12,9 @@ use weir_runtime::environment::Environment;
 use weir_runtime::measurement::{Measurement, StoreOperation};
 use weir_runtime::moment::Moment;
 use weir_runtime::seeded_bug::SeededBug;
-use weir_runtime::storage::{Contact, LeaseStore, StorageError};
 use weir_runtime::traced_message::{Label, Role};
 use weir_session::timer::run_later;
+use weir_store::{Contact, LeaseStore, StorageError};
 
 use crate::messages::{CheckStore, RefreshPeers, RevokeLease};
 use crate::store_health::StoreHealth;

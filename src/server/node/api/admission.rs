@@ -6,12 +6,12 @@ use weir_policy::request_memory::{Purpose, Reservation};
 use weir_protocol::problem::warning::Warning;
 use weir_protocol::storage::record::Checkpoint;
 use weir_protocol::stream::options::StreamOptions;
-use weir_runtime::feed_log::FollowerId;
 use weir_runtime::measurement::Measurement;
-use weir_runtime::storage::StorageError;
 use weir_session::error::NodeError;
 use weir_session::messages::ImportedState;
 use weir_solver::Solver;
+use weir_store::StorageError;
+use weir_store::feed_log::FollowerId;
 use weir_stream::frame_channel::{ClientSocket, FrameReceiver, FrameSender, frame_channel};
 use weir_swarm::message::Subscription;
 

@@ -16,8 +16,8 @@ use weir_runtime::event::Event;
 use weir_runtime::measurement::Measurement;
 use weir_runtime::moment::Moment;
 use weir_runtime::origin::Scope;
-use weir_runtime::storage::StorageError;
 use weir_session::error::NodeError;
+use weir_store::StorageError;
 use weir_telemetry::{Gauges, LATENCY_WINDOW, LatencyCounts, Telemetry};
 
 use crate::Node;

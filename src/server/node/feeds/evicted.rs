@@ -5,9 +5,9 @@
 use std::time::Duration;
 
 use weir_policy::ids::SessionId;
-use weir_runtime::feed_log::FeedId;
 use weir_session::error::NodeError;
 use weir_session::restore::replay_records;
+use weir_store::feed_log::FeedId;
 
 use crate::Node;
 use crate::messages::{GetNodeStatus, ListExpiredFollowers, ReadStored, RemoveExpiredFollower};

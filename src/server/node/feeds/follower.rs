@@ -6,10 +6,10 @@ use actix::Recipient;
 use futures_util::future::select_all;
 use tokio::sync::{oneshot, watch};
 use weir_policy::ids::FeedPosition;
-use weir_runtime::feed_log::{FeedId, FollowerId, Hold};
 use weir_runtime::tasks::race;
 use weir_session::error::NodeError;
 use weir_session::messages::{ApplyFeed, FeedProgress, FeedProgressEntry, FeedStep, SessionSeed};
+use weir_store::feed_log::{FeedId, FollowerId, Hold};
 
 use crate::feeds::hub::{FeedHub, SLOW_INTERVAL, TailReader};
 

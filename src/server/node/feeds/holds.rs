@@ -15,14 +15,14 @@ use weir_policy::ids::{FeedName, FeedPosition, SessionId};
 use weir_protocol::feeds::FeedCursor;
 use weir_protocol::storage::record::SessionRecord;
 use weir_protocol::stream::frame::EndReason;
-use weir_runtime::feed_log::{FeedError, FeedId, FollowerId, Hold};
 use weir_runtime::moment::Moment;
-use weir_runtime::storage::StorageError;
 use weir_session::error::NodeError;
 use weir_session::handle::SessionHandle;
 use weir_session::messages::FeedProgress;
 use weir_session::query::GetStatus;
 use weir_session::restore::{RecoveryError, replay_records};
+use weir_store::StorageError;
+use weir_store::feed_log::{FeedError, FeedId, FollowerId, Hold};
 use weir_swarm::message::{Response, SessionRequest};
 
 use crate::Node;

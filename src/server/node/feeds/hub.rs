@@ -15,16 +15,16 @@ use weir_policy::ids::{FeedPosition, UpdateKey, UpdateSource};
 use weir_protocol::costs::MAX_NAME_BYTES;
 use weir_protocol::storage::record::{feed_update_from_bytes, feed_update_to_bytes};
 use weir_runtime::environment::Environment;
-use weir_runtime::feed_log::{
-    AppendOutcome, AppendResult, Entry, FeedError, FeedId, FeedLog, Hold, MAX_FEED_BYTES, NewEntry,
-    Page,
-};
-use weir_runtime::storage::Storage;
-use weir_runtime::storage::local_feeds::LocalFeeds;
 use weir_runtime::tasks::race;
 use weir_runtime::watched::Watched;
 use weir_session::messages::FeedStep;
 use weir_session::solve::SourcedUpdate;
+use weir_store::Storage;
+use weir_store::feed_log::{
+    AppendOutcome, AppendResult, Entry, FeedError, FeedId, FeedLog, Hold, MAX_FEED_BYTES, NewEntry,
+    Page,
+};
+use weir_store::local_feeds::LocalFeeds;
 
 /// Polling interval for feeds to which other nodes can append.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);

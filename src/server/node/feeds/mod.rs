@@ -21,12 +21,12 @@ use weir_policy::durability::Persistence;
 use weir_policy::ids::{FeedName, SessionId};
 use weir_protocol::feeds::{FeedCursor, FeedSummary};
 use weir_protocol::status::SessionStatus;
-use weir_runtime::feed_log::{AppendOutcome, FeedError, FeedId, MAX_FEED_BYTES, MAX_FEEDS};
 use weir_session::error::NodeError;
 use weir_session::handle::SessionHandle;
 use weir_session::messages::{FeedProgress, FeedProgressEntry};
 use weir_session::query::GetStatus;
 use weir_session::solve::SourcedUpdate;
+use weir_store::feed_log::{AppendOutcome, FeedError, FeedId, MAX_FEED_BYTES, MAX_FEEDS};
 
 use crate::Node;
 use crate::feeds::holds::CATCH_UP_TIMEOUT;

@@ -8,8 +8,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use weir_policy::ids::{FeedPosition, SessionId};
-use weir_runtime::feed_log::{FeedId, FollowerId, Hold};
 use weir_session::error::NodeError;
+use weir_store::feed_log::{FeedId, FollowerId, Hold};
 
 use crate::Node;
 use crate::feeds::holds::before_append;

@@ -7,8 +7,8 @@ use futures_util::future::{join, join_all};
 use weir_policy::access::Permission;
 use weir_protocol::status::cluster::NodeReport;
 use weir_protocol::status::{ListPosition, ListedSession, SessionPage, SessionStatus};
-use weir_runtime::storage::{NodeAddress, Peer};
 use weir_session::error::NodeError;
+use weir_store::{NodeAddress, Peer};
 use weir_swarm::message::{Operation, Response};
 use weir_telemetry::LatencyCounts;
 

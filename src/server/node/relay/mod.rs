@@ -36,10 +36,10 @@ use weir_protocol::status::RejectedLinks;
 use weir_runtime::clock::Clock;
 use weir_runtime::config::NodeConfig;
 use weir_runtime::environment::Environment;
-use weir_runtime::storage::{Contact, Peer};
 use weir_runtime::tasks::{Spawner, TaskHost, race};
 use weir_runtime::watched::Watched;
 use weir_session::error::NodeError;
+use weir_store::{Contact, Peer};
 use weir_swarm::connection::{LinkContext, LinkError};
 use weir_swarm::peers::Peers;
 

@@ -12,9 +12,9 @@ use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use weir_policy::ids::{PublicKey, SessionId};
 use weir_runtime::moment::Moment;
-use weir_runtime::storage::{Contact, NodeAddress, Peer};
 use weir_runtime::tasks::race;
 use weir_session::error::NodeError;
+use weir_store::{Contact, NodeAddress, Peer};
 use weir_swarm::connection::LinkError;
 use weir_swarm::message::Operation;
 

@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use weir_policy::access::Permission;
 use weir_policy::ids::SessionId;
-use weir_runtime::storage::Contact;
 use weir_session::error::NodeError;
+use weir_store::Contact;
 use weir_swarm::connection::LinkError;
 use weir_swarm::message::{Operation, Reply, Request, Response, SessionRequest};
 use weir_swarm::peers::Call;

@@ -14,9 +14,9 @@ use weir_policy::scheduling::{Lane, QueueLength};
 use weir_policy::tenant_quota::{QuotaError, QuotaKind};
 use weir_protocol::values::timestamp::Timestamp;
 use weir_runtime::moment::Moment;
-use weir_runtime::storage::NodeAddress;
 use weir_solver::advanced::{Correction, SetupResult, UpdateError};
 use weir_solver::{CancelToken, NetworkError};
+use weir_store::NodeAddress;
 
 use crate::query::Query;
 use crate::solve::replacement::ReplacementError;

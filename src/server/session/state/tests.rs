@@ -9,10 +9,10 @@ use weir_policy::scheduling::{QuantumBudget, QueueLength};
 use weir_protocol::storage::record::updates_to_bytes;
 use weir_runtime::clock::Clock;
 use weir_runtime::stopwatch::{Stopwatch, WorkCost};
-use weir_runtime::storage::StoredSession;
 use weir_solver::advanced::analysis::Analysis;
 use weir_solver::advanced::{LinearSystem, Rows, SetupJob};
 use weir_solver::{Change, Options, Update, gallery};
+use weir_store::StoredSession;
 
 use super::*;
 use crate::effect::UpdateReply;

@@ -6,7 +6,7 @@ use weir_protocol::stream::frame::{CostsAccepted, DurabilityChanged, EndReason, 
 use weir_runtime::event::Event;
 use weir_runtime::measurement::Measurement;
 use weir_runtime::origin::SpanIds;
-use weir_runtime::storage::StorageError;
+use weir_store::StorageError;
 
 use crate::effect::{Effect, Timer, UpdateReply};
 use crate::error::NodeError;

@@ -18,8 +18,8 @@ use weir_protocol::status::SessionDurability;
 use weir_protocol::storage::record::{Checkpoint, CloseMarker, SessionRecord, UpdateRecord};
 use weir_protocol::stream::frame::EndReason;
 use weir_runtime::moment::Moment;
-use weir_runtime::storage::StorageError;
 use weir_solver::Options;
+use weir_store::StorageError;
 
 use super::UpdateLog;
 use crate::effect::Effect;

@@ -27,9 +27,9 @@ use weir_runtime::links::Links;
 use weir_runtime::moment::Moment;
 use weir_runtime::origin::Scope;
 use weir_runtime::recorder::{EventSink, Record, Recorder};
-use weir_runtime::storage::Storage;
 use weir_runtime::traced_message::{Party, Role, TracedMessage};
 use weir_runtime::watched::Watched;
+use weir_store::Storage;
 use weir_stream::frame_channel::FrameReceiver;
 use weir_stream::outbound_queue::FrameBatch;
 

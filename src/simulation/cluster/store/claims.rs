@@ -14,7 +14,7 @@ use weir_policy::history::{History, TermId, VersionRange};
 use weir_policy::ids::SessionId;
 use weir_policy::ownership::Ownership;
 use weir_runtime::seeded_bug::SeededBug;
-use weir_runtime::storage::{Deletion, StorageError, StorageWrite, WriteFailures};
+use weir_store::{Deletion, StorageError, StorageWrite, WriteFailures};
 
 use super::{ChangeKind, Contents, Loss, SessionEntry, Writer};
 

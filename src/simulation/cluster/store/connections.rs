@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use weir_policy::ids::NodeId;
 use weir_runtime::moment::Moment;
-use weir_runtime::storage::StorageError;
+use weir_store::StorageError;
 
 use super::replication::Route;
 use super::{Contents, Store, Writer};

@@ -8,10 +8,10 @@ use std::time::Duration;
 use weir_policy::access::Tenant;
 use weir_policy::ids::FeedPosition;
 use weir_protocol::feeds::FeedSummary;
-use weir_runtime::feed_log::{
+use weir_store::feed_log::{
     AppendOutcome, AppendResult, FeedError, FeedId, FeedLog, FollowerId, Hold, NewEntry, Page,
 };
-use weir_runtime::storage::local_feeds::LocalFeeds;
+use weir_store::local_feeds::LocalFeeds;
 
 use super::connections::Connection;
 use super::replication::Undo;

@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use weir_policy::ids::{NodeId, PublicKey};
 use weir_policy::ownership::{RepairStatus, StoreRun};
 use weir_runtime::seeded_bug::SeededBug;
-use weir_runtime::storage::{LeaseRenewal, LeaseStore, Peer, StorageError};
+use weir_store::{LeaseRenewal, LeaseStore, Peer, StorageError};
 
 use super::connections::Connection;
 use super::replication::Undo;

@@ -50,7 +50,7 @@ use weir_policy::roster::Roster;
 use weir_runtime::clock::Clock;
 use weir_runtime::moment::Moment;
 use weir_runtime::seeded_bug::SeededBug;
-use weir_runtime::storage::{NodeAddress, StorageError, StorageWrite};
+use weir_store::{NodeAddress, StorageError, StorageWrite};
 
 use crate::cluster::cpu::{Cpu, Load, Period, Resource};
 use crate::scenario::StorePlan;
@@ -413,8 +413,8 @@ impl Contents {
 mod tests {
     use rand::SeedableRng;
     use weir_protocol::values::timestamp::Timestamp;
-    use weir_runtime::storage::{AcquireOutcome, Storage};
     use weir_runtime::timeline::Timeline;
+    use weir_store::{AcquireOutcome, Storage};
 
     use super::*;
 

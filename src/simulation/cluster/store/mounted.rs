@@ -9,9 +9,9 @@ use weir_policy::names::{Binding, NameChange, NameKey};
 use weir_policy::ownership::Ownership;
 use weir_policy::roster::{Roster, RosterChange};
 use weir_runtime::clock::Clock;
-use weir_runtime::feed_log::FeedLog;
 use weir_runtime::moment::Moment;
-use weir_runtime::storage::{
+use weir_store::feed_log::FeedLog;
+use weir_store::{
     AcquireOutcome, LeaseStore, Orphans, Storage, StorageError, StorageWrite, StoredSession,
     WriteFailures, fail_all,
 };

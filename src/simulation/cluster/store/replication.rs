@@ -17,7 +17,7 @@ use weir_policy::ids::{NodeId, SessionId};
 use weir_policy::names::NameTable;
 use weir_policy::roster::Roster;
 use weir_runtime::moment::Moment;
-use weir_runtime::storage::StorageError;
+use weir_store::StorageError;
 
 use super::feeds::StoredFeeds;
 use super::{Commit, Contents, Lease, SessionEntry, Store};

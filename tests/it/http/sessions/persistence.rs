@@ -11,10 +11,10 @@ use serde_json::{Value, json};
 use weir_policy::durability::Durability;
 use weir_policy::ids::{SessionId, SystemVersion};
 use weir_protocol::solve::request_encoder::json_request;
-use weir_runtime::storage::folder::FolderStorage;
-use weir_runtime::storage::{Storage, StorageWrite, StoredSession};
 use weir_solver::advanced::LinearSystem;
 use weir_solver::gallery;
+use weir_store::folder::FolderStorage;
+use weir_store::{Storage, StorageWrite, StoredSession};
 
 use crate::http::streams::subscribers::await_status;
 use crate::shared_storage::SharedStorage;

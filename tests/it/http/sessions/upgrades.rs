@@ -8,8 +8,8 @@ use weir_policy::access::Tenant;
 use weir_policy::ids::{SessionId, SystemVersion};
 use weir_runtime::clock::Clock;
 use weir_runtime::ledger::Ledger;
-use weir_runtime::storage::folder::FolderStorage;
-use weir_runtime::storage::{Storage, StorageWrite};
+use weir_store::folder::FolderStorage;
+use weir_store::{Storage, StorageWrite};
 
 use crate::support::http::process::Process;
 use crate::support::http::saved_stores::{

@@ -3,8 +3,8 @@
 use weir_node::FeedReceipt;
 use weir_protocol::costs::{CostOutcome, Receipt};
 use weir_protocol::problem::{Problem, ProblemKind};
-use weir_runtime::feed_log::{AppendOutcome, FeedError};
 use weir_session::error::NodeError;
+use weir_store::feed_log::{AppendOutcome, FeedError};
 
 /// Returns the outcome to report to the client for the update at `index` in a batch that was
 /// published to a feed (a named stream of updates that sessions follow).

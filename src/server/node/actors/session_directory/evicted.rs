@@ -16,10 +16,10 @@ use weir_protocol::status::SessionStatus;
 use weir_runtime::event::{Event, RemovalReason};
 use weir_runtime::moment::Moment;
 use weir_runtime::origin::Scope;
-use weir_runtime::storage::StorageError;
 use weir_session::messages::{
     DeleteStored, Evict, EvictedSession, EvictionRequested, SessionIdleChanged,
 };
+use weir_store::StorageError;
 
 use crate::actors::session_directory::{Entry, Pool, SessionDirectory};
 use crate::messages::{

@@ -7,8 +7,8 @@ use weir_policy::ids::SessionId;
 use weir_policy::ownership::LeaseState;
 use weir_runtime::event::Event;
 use weir_runtime::measurement::StoreOperation;
-use weir_runtime::storage::{AcquireOutcome, Orphans, StorageError};
 use weir_runtime::traced_message::{Label, Role};
+use weir_store::{AcquireOutcome, Orphans, StorageError};
 
 use super::SessionStore;
 use crate::messages::{AcquireSession, ListOrphans, OfferSession, ReleaseSession};

@@ -2,7 +2,7 @@
 
 use actix::{Handler, ResponseFuture};
 use weir_policy::ids::SessionId;
-use weir_runtime::storage::{StorageError, StoredSession};
+use weir_store::{StorageError, StoredSession};
 
 use super::SessionStore;
 use crate::messages::{ConfirmStored, DeleteLost, ReadStored};

@@ -7,9 +7,9 @@ use weir_policy::durability::{self, Durability};
 use weir_policy::ownership::Ownership;
 use weir_runtime::measurement::StoreOperation;
 use weir_runtime::seeded_bug::SeededBug;
-use weir_runtime::storage::{StorageError, StorageWrite, WriteFailures};
 use weir_session::messages::WritesQueued;
 use weir_session::timer::run_later;
+use weir_store::{StorageError, StorageWrite, WriteFailures};
 
 use super::SessionStore;
 use super::pending::{Ack, discard_updates_after_gap};

@@ -4,8 +4,8 @@ use actix::{Context, Handler};
 use weir_policy::ids::SessionId;
 use weir_policy::ownership::Ownership;
 use weir_runtime::seeded_bug::SeededBug;
-use weir_runtime::storage::{StorageError, StorageWrite};
 use weir_session::messages::DeleteStored;
+use weir_store::{StorageError, StorageWrite};
 
 use super::SessionStore;
 use super::tombstone::Tombstone;

@@ -49,9 +49,9 @@ use weir_runtime::environment::Environment;
 use weir_runtime::measurement::{Measurement, StoreOperation};
 use weir_runtime::moment::Moment;
 use weir_runtime::seeded_bug::SeededBug;
-use weir_runtime::storage::{Storage, StorageError};
 use weir_session::messages::PersistDone;
 use weir_session::write_queue::WriteQueue;
+use weir_store::{Storage, StorageError};
 
 use crate::actors::lease::Lease;
 use crate::messages::{

@@ -4,7 +4,7 @@
 use actix::Handler;
 use weir_policy::names::{Binding, NameChange, NameKey};
 use weir_runtime::seeded_bug::SeededBug;
-use weir_runtime::storage::{StorageError, WriteFailures};
+use weir_store::{StorageError, WriteFailures};
 
 use super::SessionStore;
 use crate::actors::lease::Lease;

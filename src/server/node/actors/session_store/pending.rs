@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use actix::Recipient;
 use weir_policy::ids::SessionId;
 use weir_policy::ownership::Ownership;
-use weir_runtime::storage::{StorageError, StorageWrite, WriteFailures};
 use weir_session::messages::PersistDone;
+use weir_store::{StorageError, StorageWrite, WriteFailures};
 
 /// What the next commit writes and acknowledges.
 ///

@@ -8,9 +8,9 @@ use weir_policy::ids::SessionId;
 use weir_policy::ownership::{LeaseState, Ownership};
 use weir_runtime::event::Event;
 use weir_runtime::seeded_bug::SeededBug;
-use weir_runtime::storage::{StorageError, StorageWrite, WriteFailures};
 use weir_session::messages::PersistDone;
 use weir_session::timer::run_later;
+use weir_store::{StorageError, StorageWrite, WriteFailures};
 
 use super::SessionStore;
 use super::tombstone::Tombstone;

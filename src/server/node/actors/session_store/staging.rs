@@ -6,8 +6,8 @@ use weir_protocol::feeds::FeedCursor;
 use weir_protocol::storage::record::{
     CloseMarker, SessionRecord, UpdateRecord, close_marker_to_bytes, updates_to_bytes,
 };
-use weir_runtime::storage::{StorageError, StorageWrite};
 use weir_session::messages::{Persist, StoreWrite};
+use weir_store::{StorageError, StorageWrite};
 
 use super::pending::PendingAck;
 use super::{OwnedSession, SessionStore};

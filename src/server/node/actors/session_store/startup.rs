@@ -3,7 +3,7 @@
 
 use actix::Handler;
 use weir_policy::ids::SessionId;
-use weir_runtime::storage::StorageError;
+use weir_store::StorageError;
 
 use super::SessionStore;
 use crate::messages::{BeginStartup, EndStartup};

@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 
 use weir_policy::history::History;
 use weir_policy::ids::SessionId;
-use weir_runtime::storage::{Deletion, StorageWrite};
+use weir_store::{Deletion, StorageWrite};
 
 /// Number of deleted sessions that are remembered so that their late writes are not stored. It is
 /// more than can have writes in flight.

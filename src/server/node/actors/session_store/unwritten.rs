@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use weir_policy::ids::SessionId;
-use weir_runtime::storage::StorageWrite;
+use weir_store::StorageWrite;
 
 /// No further checkpoint is retained once this many bytes are.
 const MAX_BYTES: usize = 256 << 20;

@@ -6,14 +6,14 @@ use weir_policy::request_memory::Reservation;
 use weir_protocol::feeds::FeedCursor;
 use weir_protocol::storage::backup::qualified_name;
 use weir_protocol::storage::record::SessionRecord;
-use weir_runtime::feed_log::FeedId;
-use weir_runtime::storage::{StorageError, StoredSession};
 use weir_session::error::NodeError;
 use weir_session::feed_backlog::apply_backlog;
 use weir_session::messages::FeedStep;
 use weir_session::restore::{RecoveryError, replay_records};
 use weir_session::solve::SourcedUpdate;
 use weir_solver::NetworkEdits;
+use weir_store::feed_log::FeedId;
+use weir_store::{StorageError, StoredSession};
 
 use crate::Node;
 use crate::messages::{IsInMemory, IsStoreComplete, ReadStored};

@@ -10,8 +10,8 @@ use weir_policy::access::{Caller, Permission};
 use weir_policy::ids::{SessionId, SessionName};
 use weir_policy::names::{Binding, NO_TOKEN, NameChange, NameError, NameKey};
 use weir_protocol::status::{SessionState, StoredSessionStatus};
-use weir_runtime::storage::StorageError;
 use weir_session::error::NodeError;
+use weir_store::StorageError;
 use weir_swarm::message::SessionRequest;
 
 use crate::Node;

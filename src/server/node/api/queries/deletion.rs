@@ -6,9 +6,9 @@ use weir_policy::ids::SessionId;
 use weir_policy::names::NameChange;
 use weir_protocol::storage::record::SessionRecord;
 use weir_runtime::seeded_bug::SeededBug;
-use weir_runtime::storage::{AcquireOutcome, StorageError};
 use weir_session::error::NodeError;
 use weir_session::messages::DeleteStored;
+use weir_store::{AcquireOutcome, StorageError};
 
 use crate::messages::{
     AcquireSession, DeleteLost, DeleteOutcome, DeleteSession, DeletionCause, FlushStore,

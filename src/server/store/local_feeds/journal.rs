@@ -8,7 +8,7 @@ use weir_protocol::storage::record::{FeedBatch, RecordError};
 
 use super::feed::Feed;
 use crate::feed_log::{FeedError, FeedId, MAX_FEED_BYTES};
-use crate::storage::{Storage, StorageError, StorageWrite, StoredSession};
+use crate::{Storage, StorageError, StorageWrite, StoredSession};
 
 pub(super) struct Journal {
     storage: Box<dyn Storage>,

@@ -18,7 +18,7 @@ use weir_policy::ids::{SessionId, SystemVersion};
 use super::FolderStorage;
 use super::disk::{Disk, Step};
 use super::entry::Header;
-use crate::storage::{Storage, StorageError, StorageWrite, StoredSession};
+use crate::{Storage, StorageError, StorageWrite, StoredSession};
 
 const SECTOR_BYTES: usize = 512;
 

@@ -37,14 +37,14 @@ use weir_policy::ids::SessionId;
 use weir_policy::roster::{Roster, RosterChange};
 use weir_protocol::storage::record::{RecordError, roster_from_bytes, roster_to_bytes};
 
-use crate::clock::Clock;
 use crate::feed_log::FeedLog;
-use crate::storage::layout::FOLDER_LAYOUTS;
-use crate::storage::local_feeds::LocalFeeds;
-use crate::storage::{
+use crate::layout::FOLDER_LAYOUTS;
+use crate::local_feeds::LocalFeeds;
+use crate::{
     AcquireOutcome, SharedSecret, Storage, StorageError, StorageWrite, StoredSession,
     WriteFailures, fail_all,
 };
+use weir_runtime::clock::Clock;
 
 // The names of the files in the folder that hold no sessions.
 const AGENTS_PREFIX: &str = "agents-";

@@ -14,12 +14,12 @@ use weir_policy::ids::FeedPosition;
 use weir_protocol::feeds::FeedSummary;
 use weir_protocol::storage::record::FeedBatch;
 
-use crate::clock::Clock;
+use crate::Storage;
 use crate::feed_log::{
     AppendResult, FeedError, FeedId, FeedLog, FollowerId, Hold, MAX_FEED_BYTES, MAX_FEEDS,
     MAX_TOMBSTONES, NewEntry, Page,
 };
-use crate::storage::Storage;
+use weir_runtime::clock::Clock;
 
 /// A standalone server's feeds (logs of updates that sessions follow), held in memory and
 /// optionally journaled to disk.

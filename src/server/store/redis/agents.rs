@@ -8,7 +8,7 @@ use weir_policy::ids::PublicKey;
 use weir_policy::roster::{Roster, RosterChange};
 
 use super::connection::{RedisConnection, parse_reply};
-use crate::storage::StorageError;
+use crate::StorageError;
 
 /// Adds or removes an agent. Adding a name that is already there changes nothing.
 pub(super) fn change_roster(

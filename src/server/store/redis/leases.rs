@@ -22,7 +22,7 @@ use super::connection::{RedisConnection, Reply, parse_reply, script};
 use super::identity::{Lease, NodeIdentity};
 use super::primaries::{MarkerKeys, Primaries};
 use super::server_info::{DurabilitySettings, ServerInfo};
-use crate::storage::{LeaseRenewal, LeaseStore, Peer, SharedSecret, StorageError};
+use crate::{LeaseRenewal, LeaseStore, Peer, SharedSecret, StorageError};
 
 const NODES_KEY: &str = "weir:{nodes}";
 

@@ -13,7 +13,7 @@ use weir_policy::ownership::StoreRun;
 
 use super::connection::{RedisConnection, parse_reply, script};
 use super::server_info::{DurabilitySettings, ServerInfo};
-use crate::storage::StorageError;
+use crate::StorageError;
 
 /// Returns the server's `INFO` and the marker, which is set first if there is none, even if Redis is full.
 const IDENTIFY: &str = "

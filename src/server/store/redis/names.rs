@@ -14,9 +14,9 @@ use weir_policy::access::Tenant;
 use weir_policy::ids::SessionName;
 use weir_policy::names::{Binding, NameChange, NameKey};
 
-use crate::storage::StorageError;
-use crate::storage::redis::connection::parse_reply;
-use crate::storage::redis::{RedisStorage, hash_tag};
+use crate::StorageError;
+use crate::redis::connection::parse_reply;
+use crate::redis::{RedisStorage, hash_tag};
 
 /// The equivalent of `NameTable::apply`. Returns the binding and whether it is persistent, or nil.
 /// Its first deletion lets it write although Redis is full, so that running sessions regain their names.

@@ -11,7 +11,7 @@ use super::leases::{NodeLease, Nodes};
 use super::listing::{register, unregister};
 use super::records::{self, Claim, StoredState};
 use super::{OwnedSession, RedisStorage};
-use crate::storage::{AcquireOutcome, NodeAddress, Storage, StorageError, StoredSession};
+use crate::{AcquireOutcome, NodeAddress, Storage, StorageError, StoredSession};
 
 /// Who may be running a stored session.
 pub(super) enum Holder {

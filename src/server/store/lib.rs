@@ -1,6 +1,9 @@
 //! The interface to the durable store for sessions, and the guarantees that every backend must
 //! provide. The record format is defined in `protocol::record`.
 
+#![warn(clippy::print_stderr, clippy::print_stdout)]
+
+pub mod feed_log;
 pub mod folder;
 pub mod layout;
 pub mod local_feeds;
@@ -20,8 +23,8 @@ use weir_policy::names::{Binding, NameChange, NameKey};
 use weir_policy::ownership::{Ownership, RepairStatus, StoreRun};
 use weir_policy::roster::{Roster, RosterChange};
 
-use crate::clock::Clock;
 use crate::feed_log::{FeedError, FeedLog};
+use weir_runtime::clock::Clock;
 
 /// A change to one session's data in the store: replacing it with a checkpoint, appending updates,
 /// or deleting it.

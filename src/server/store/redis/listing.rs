@@ -13,7 +13,7 @@ use super::connection::{REPLY_TIMEOUT, parse_reply, script};
 use super::leases::Nodes;
 use super::primaries::MarkerKeys;
 use super::records::StoredState;
-use crate::storage::{Orphans, StorageError};
+use crate::{Orphans, StorageError};
 
 /// Scans the primary that has the key. Returns the next cursor, and the IDs of a page of sessions.
 const SCAN: &str = "

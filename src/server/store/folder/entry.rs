@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use weir_policy::ids::SessionId;
 
-use crate::storage::{StorageWrite, StoredSession};
+use crate::{StorageWrite, StoredSession};
 
 pub(super) const CHECKSUM_BYTES: usize = 8;
 

@@ -9,7 +9,7 @@ use weir_policy::ids::PublicKey;
 use weir_policy::ownership::RepairStatus;
 
 use super::url::RedisUrl;
-use crate::storage::{NodeAddress, Peer};
+use crate::{NodeAddress, Peer};
 
 /// What a node publishes about itself in Redis so that other nodes can find it: its address, host
 /// name, random process ID, lease duration and public key.

@@ -6,7 +6,7 @@ use std::io::{self, ErrorKind};
 use std::os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
-use crate::storage::StorageError;
+use crate::StorageError;
 
 /// Extension of a temporary file that is still being written.
 const TEMP_EXTENSION: &str = "new";

@@ -28,8 +28,8 @@ use crate::feed_log::{
     AppendOutcome, AppendResult, ENTRY_OVERHEAD_BYTES, Entry, FeedError, FeedId, FeedLog,
     FollowerId, Hold, MAX_FEED_BYTES, MAX_FEEDS, MAX_TOMBSTONES, NewEntry, PAGE_BYTES, Page,
 };
-use crate::storage::redis::connection::{RedisConnection, parse_reply, script};
-use crate::storage::redis::hash_tag;
+use crate::redis::connection::{RedisConnection, parse_reply, script};
+use crate::redis::hash_tag;
 
 const TENANTS_KEY: &str = "weir:feed-tenants";
 const FOLLOWERS_KNOWN_KEY: &str = "weir:feed-followers-known";

@@ -14,7 +14,7 @@ use super::connection::Reply;
 use super::listing::register;
 use super::records::{self, Claim, Outcome, Write, WriteKind};
 use super::{MAX_COMMANDS, OwnedSession, RedisStorage};
-use crate::storage::{Deletion, Storage, StorageError, StorageWrite, WriteFailures, fail_all};
+use crate::{Deletion, Storage, StorageError, StorageWrite, WriteFailures, fail_all};
 
 /// The commands that apply the writes of one session.
 struct PreparedWrite {

@@ -1,6 +1,6 @@
 //! What the output of `INFO` says about a Redis server.
 
-use crate::storage::StorageError;
+use crate::StorageError;
 
 /// Oldest supported Redis version, which introduced `LMOVE`.
 const MIN_VERSION: (u32, u32) = (6, 2);

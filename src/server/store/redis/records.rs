@@ -19,7 +19,7 @@ use weir_policy::ids::SessionId;
 
 use super::connection::{ROUND_TRIP_BYTES, Reply, parse_reply, script};
 use super::identity::Owner;
-use crate::storage::{Deletion, StorageError};
+use crate::{Deletion, StorageError};
 
 /// Maximum size of one part of a log, slightly less than what one round trip carries.
 const PART_BYTES: usize = ROUND_TRIP_BYTES - 2_048;

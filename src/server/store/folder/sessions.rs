@@ -18,7 +18,7 @@ use super::journal::{Journal, lost_journal};
 use super::manifest::Manifest;
 use super::recovery::recover_journals;
 use super::session_files::SessionFiles;
-use crate::storage::{StorageError, StorageWrite, StoredSession, WriteFailures};
+use crate::{StorageError, StorageWrite, StoredSession, WriteFailures};
 
 /// Size at which a journal is compacted. A compaction takes up to two syncs per session.
 const COMPACTION_BYTES: u64 = 16 << 20;

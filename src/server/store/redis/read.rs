@@ -7,7 +7,7 @@ use super::acquire::Holder;
 use super::connection::{ROUND_TRIP_BYTES, parse_reply, script};
 use super::leases::Nodes;
 use super::records::{StoredState, split_log, state_key};
-use crate::storage::{StorageError, StoredSession};
+use crate::{StorageError, StoredSession};
 
 /// Returns what identifies the last write, the number of parts, and a page of them. Returns nil if
 /// the log is incomplete.

@@ -59,12 +59,12 @@ use weir_policy::names::{Binding, NameChange, NameKey};
 use weir_policy::ownership::Ownership;
 use weir_policy::roster::{Roster, RosterChange};
 
-use crate::clock::Clock;
 use crate::feed_log::FeedLog;
-use crate::storage::{
+use crate::{
     AcquireOutcome, Deletion, LeaseStore, Orphans, SharedSecret, Storage, StorageError,
     StorageWrite, StoredSession, WriteFailures,
 };
+use weir_runtime::clock::Clock;
 
 /// Number of commands that are built before they are sent. Each holds its script, of about 2 kB.
 const MAX_COMMANDS: usize = 128;

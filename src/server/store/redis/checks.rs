@@ -8,8 +8,8 @@ use ::redis::Cmd;
 
 use super::connection::{RedisConnection, parse_reply, script};
 use super::leases::Nodes;
-use crate::storage::StorageError;
-use crate::storage::layout::REDIS_LAYOUTS;
+use crate::StorageError;
+use crate::layout::REDIS_LAYOUTS;
 
 /// Timeout for probing whether another server is running at this node's address.
 const HEALTH_CHECK_TIMEOUT: Duration = Duration::from_millis(500);

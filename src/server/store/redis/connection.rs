@@ -16,10 +16,10 @@ use tokio::runtime::{Builder, Handle};
 use super::endpoint::{Endpoint, Link, Transport};
 use super::server_info::DurabilitySettings;
 use super::url::{RedisUrl, missing_replicas};
-use crate::clock::Clock;
-use crate::moment::Moment;
-use crate::storage::StorageError;
-use crate::tasks::race;
+use crate::StorageError;
+use weir_runtime::clock::Clock;
+use weir_runtime::moment::Moment;
+use weir_runtime::tasks::race;
 
 /// Timeout for a small request. It leaves time for a second attempt within the 10 s for which an
 /// update may wait.

@@ -5,7 +5,7 @@ use std::fmt;
 
 use ::redis::{ConnectionInfo, IntoConnectionInfo};
 
-use crate::storage::StorageError;
+use crate::StorageError;
 
 /// Where Redis is, and how many of its replicas must have a write.
 #[derive(Clone)]
