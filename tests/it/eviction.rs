@@ -20,7 +20,7 @@ use weir_session::query::Unknowns;
 use weir_session::solve::{SourcedUpdate, UpdateVerdict};
 use weir_solver::advanced::{LinearSystem, Mode, SolverExt};
 use weir_solver::{Change, Options, Solver, Update, gallery};
-use weir_store::Storage;
+use weir_store::SessionLog;
 use weir_stream::frame_channel::{ClientSocket, FrameReceiver};
 
 use crate::shared_storage::SharedStorage;

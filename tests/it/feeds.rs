@@ -18,7 +18,7 @@ use weir_simulation::scenario::StorePlan;
 use weir_simulation::scenario::duration::ScenarioDuration;
 use weir_solver::advanced::{Mode, SolverExt};
 use weir_solver::{Change, Options, Solver, Update, gallery};
-use weir_store::Storage;
+use weir_store::SessionLog;
 use weir_store::feed_log::FeedError;
 
 use crate::support::storage::HOUR;

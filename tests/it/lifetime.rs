@@ -32,7 +32,7 @@ use weir_simulation::cluster::store::Store;
 use weir_simulation::scenario::StorePlan;
 use weir_solver::advanced::{LinearSystem, Mode, SolverExt};
 use weir_solver::{Options, Solver, gallery};
-use weir_store::Storage;
+use weir_store::SessionLog;
 use weir_stream::frame_channel::ClientSocket;
 
 use crate::shared_storage::SharedStorage;
@@ -100,8 +100,9 @@ impl Machine {
             keys: None,
             fault_injector: None,
         };
-        let folder = self.storage.clone().map(|storage| Box::new(storage) as Box<dyn Storage>);
-        let redis = self.redis.as_ref().map(|store| Box::new(store.mount(id)) as Box<dyn Storage>);
+        let folder = self.storage.clone().map(|storage| Box::new(storage) as Box<dyn SessionLog>);
+        let redis =
+            self.redis.as_ref().map(|store| Box::new(store.mount(id)) as Box<dyn SessionLog>);
         Node::start(&self.config, environment, Placement::OneThread, redis.or(folder))
     }
 

@@ -14,7 +14,7 @@ use weir_session::error::NodeError;
 use weir_session::solve::SourcedUpdate;
 use weir_solver::advanced::{Mode, SolverExt};
 use weir_solver::{Change, Options, Solver, Update, gallery};
-use weir_store::Storage;
+use weir_store::SessionLog;
 use weir_stream::frame_channel::{ClientSocket, FrameReceiver};
 
 use crate::shared_storage::{CommitFault, SharedStorage};

@@ -13,7 +13,7 @@ use weir_runtime::clock::Clock;
 use weir_store::feed_log::FeedLog;
 use weir_store::folder::FolderStorage;
 use weir_store::{
-    AcquireOutcome, Storage, StorageError, StorageWrite, StoredSession, WriteFailures, fail_all,
+    AcquireOutcome, SessionLog, StorageError, StorageWrite, StoredSession, WriteFailures, fail_all,
 };
 
 /// A folder store that successive nodes can share, and whose writes fail as on a full disk while
@@ -46,7 +46,7 @@ impl SharedStorage {
     }
 }
 
-impl Storage for SharedStorage {
+impl SessionLog for SharedStorage {
     fn commit(&mut self, writes: &[StorageWrite]) -> Result<(), WriteFailures> {
         if self.is_full.load(Ordering::Relaxed) {
             return Err(fail_all(writes, &StorageError::new("no space left on device")));

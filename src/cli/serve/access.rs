@@ -13,7 +13,7 @@ use weir_policy::quota::{Limit, Quota};
 use weir_protocol::access_file::{AccessDefaults, parse_request_limit, parse_stream_limit};
 use weir_runtime::clock::Clock;
 use weir_runtime::entropy::Entropy;
-use weir_store::{SharedSecret, Storage};
+use weir_store::{SessionLog, SharedSecret};
 
 use crate::cli::key_variable;
 
@@ -82,7 +82,7 @@ impl AccessArguments {
     pub(crate) fn authenticator(
         &self,
         bound: SocketAddr,
-        storage: Option<&mut (dyn Storage + 'static)>,
+        storage: Option<&mut (dyn SessionLog + 'static)>,
     ) -> Result<Option<Arc<Authenticator>>, ExitCode> {
         let key = key_variable::read().map_err(|error| {
             errln!("weir: {error}");
@@ -146,7 +146,7 @@ fn report_missing_authentication(bound: SocketAddr) {
 }
 
 /// Returns the secret that signs session URLs: that of `storage`, or else a new one.
-fn link_secret(storage: Option<&mut (dyn Storage + 'static)>) -> Result<SharedSecret, ExitCode> {
+fn link_secret(storage: Option<&mut (dyn SessionLog + 'static)>) -> Result<SharedSecret, ExitCode> {
     let candidate: [u8; 32] = Entropy::system(NodeId::default()).stream("links").random();
     let Some(storage) = storage else { return Ok(candidate.into()) };
 

@@ -53,7 +53,7 @@ pub(super) async fn serve(
         }
     };
 
-    if storage.as_ref().is_some_and(|storage| storage.lease().is_some()) {
+    if storage.as_mut().is_some_and(|storage| storage.cluster().is_some()) {
         // Listen now: other nodes consider a node dead if it holds a lease but refuses
         // connections.
         listen(&socket).map_err(cannot_listen)?;
@@ -64,7 +64,8 @@ pub(super) async fn serve(
     }
 
     startup.configure_authentication(bound, storage.as_deref_mut())?;
-    let advertised = storage.as_ref().and_then(|storage| storage.advertised_address());
+    let advertised =
+        storage.as_mut().and_then(|storage| Some(storage.cluster()?.advertised_address()));
     startup.configure_telemetry(&mut telemetry, advertised, bound)?;
     startup.warn_of_unmet_requirements(&telemetry);
     startup.log_limits();

@@ -15,7 +15,7 @@ use weir_runtime::clock::Clock;
 use weir_runtime::entropy::Entropy;
 use weir_store::folder::FolderStorage;
 use weir_store::redis::{NodeIdentity, RedisStorage, RedisUrl};
-use weir_store::{Storage, StorageError};
+use weir_store::{SessionLog, StorageError};
 
 use crate::cli::address::parse_reachable;
 use crate::cli::duration::{parse_lease, parse_limit};
@@ -111,7 +111,7 @@ impl PersistenceArguments {
         is_encrypted: bool,
         key: PublicKey,
         max_duration: Duration,
-    ) -> Result<Option<Box<dyn Storage>>, OpenError> {
+    ) -> Result<Option<Box<dyn SessionLog>>, OpenError> {
         let Some(store) = &self.store else { return open_default_folder(default_store).map(Some) };
 
         match store.to_str() {
@@ -160,7 +160,7 @@ fn open_redis(
     url: &str,
     max_duration: Duration,
     identity: NodeIdentity,
-) -> Result<Box<dyn Storage>, OpenError> {
+) -> Result<Box<dyn SessionLog>, OpenError> {
     match RedisStorage::open(url, max_duration + REDIS_GRACE, identity) {
         Ok(storage) => {
             let location = RedisUrl::parse(url).expect("the store has parsed this URL");
@@ -177,7 +177,7 @@ fn open_redis(
     }
 }
 
-fn open_default_folder(store: &mut DefaultStore) -> Result<Box<dyn Storage>, OpenError> {
+fn open_default_folder(store: &mut DefaultStore) -> Result<Box<dyn SessionLog>, OpenError> {
     let path = store.choose_folder().map_err(|error| {
         errln!("weir: cannot open the default store: {error}");
         errln!("{STORE_HINT}");
@@ -186,7 +186,7 @@ fn open_default_folder(store: &mut DefaultStore) -> Result<Box<dyn Storage>, Ope
     open_folder(&path)
 }
 
-fn open_folder(path: &Path) -> Result<Box<dyn Storage>, OpenError> {
+fn open_folder(path: &Path) -> Result<Box<dyn SessionLog>, OpenError> {
     let location = std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
     let storage = FolderStorage::open(path).map_err(|error| {
         errln!("weir: cannot open the store in {}: {error}", path.display());

@@ -10,7 +10,7 @@ use weir_policy::ids::{NodeId, PublicKey};
 use weir_runtime::config::NodeConfig;
 use weir_runtime::keyring::Keyring;
 use weir_solver::advanced::ByteSize;
-use weir_store::Storage;
+use weir_store::SessionLog;
 use weir_telemetry::TelemetryConfig;
 
 use crate::cli::memory::MemoryLimit;
@@ -70,7 +70,7 @@ impl<'a> Startup<'a> {
         &mut self,
         bound: SocketAddr,
         link_key: PublicKey,
-    ) -> Result<Option<Box<dyn Storage>>, OpenError> {
+    ) -> Result<Option<Box<dyn SessionLog>>, OpenError> {
         let node_name = self.node_name();
         self.arguments.persistence.open_storage(
             node_name.as_deref(),
@@ -85,7 +85,7 @@ impl<'a> Startup<'a> {
     pub(super) fn configure_authentication(
         &mut self,
         bound: SocketAddr,
-        storage: Option<&mut (dyn Storage + 'static)>,
+        storage: Option<&mut (dyn SessionLog + 'static)>,
     ) -> Result<(), ExitCode> {
         self.http.authenticator = self.arguments.access.authenticator(bound, storage)?;
         if let Some(authenticator) = &self.http.authenticator {
@@ -150,7 +150,7 @@ impl<'a> Startup<'a> {
     pub(super) fn launch_node(
         &self,
         bound: SocketAddr,
-        storage: Option<Box<dyn Storage>>,
+        storage: Option<Box<dyn SessionLog>>,
         telemetry: TelemetryConfig,
     ) -> Node {
         let id = NodeId(bound.port());

@@ -93,6 +93,7 @@ struct NodeInner {
     environment: Environment,
     max_session_duration: Duration,
     stall_timeout: Duration,
+    drain_timeout: Duration,
     stream_limit: StreamLimit,
     /// Limits the node to computing one picture (a layout for drawing `x`) at a time.
     picture_permit: Semaphore,

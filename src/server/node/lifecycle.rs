@@ -28,7 +28,7 @@ use weir_runtime::traced_message::{Label, Role};
 use weir_runtime::watched::Watched;
 use weir_session::error::NodeError;
 use weir_session::session_index::SessionIndex;
-use weir_store::Storage;
+use weir_store::SessionLog;
 use weir_telemetry::{Telemetry, TelemetryConfig};
 
 use crate::actors::failover_supervisor::FailoverSupervisor;
@@ -59,7 +59,7 @@ const MAILBOX_CAPACITY: usize = 16;
 pub struct NodeParts {
     pub id: NodeId,
     /// Where live sessions are persisted.
-    pub storage: Option<Box<dyn Storage>>,
+    pub storage: Option<Box<dyn SessionLog>>,
     /// The connector to the nodes that share the storage.
     pub links: Option<Arc<dyn Links>>,
     /// The validators and this node's signing key.
@@ -75,11 +75,11 @@ impl Node {
         config: &NodeConfig,
         environment: Environment,
         placement: Placement,
-        storage: Option<Box<dyn Storage>>,
+        mut storage: Option<Box<dyn SessionLog>>,
     ) -> Self {
-        let lease = storage.as_ref().and_then(|storage| storage.lease());
+        let lease = storage.as_mut().and_then(|storage| Some(storage.cluster()?.lease_duration()));
         let node = Self {
-            inner: Arc::new(NodeInner::start(config, environment, placement, storage)),
+            inner: Arc::new(NodeInner::start(config, environment, placement, storage, lease)),
             caller: Caller::anonymous(),
             hops: 0,
             at_least: None,
@@ -92,7 +92,6 @@ impl Node {
         node.maintain_holds();
         node.expire_evicted_followers(config.session_idle_timeout);
         node.expire_caches(lease);
-        node.settle_name_conflicts(lease);
         node
     }
 
@@ -154,22 +153,20 @@ impl Node {
     }
 
     /// Shuts down gracefully: stops admitting sessions and ends the running ones. Resolves when
-    /// every stream has received its end frame or the drain timeout has expired, and a final commit
-    /// has been attempted.
+    /// every stream has received its end frame and the final commit has succeeded, or when the drain
+    /// timeout has expired.
     ///
     /// Returns the number of sessions with a failed write plus the number of writes still pending,
     /// which is 0 if everything was persisted.
     pub async fn drain(&self) -> usize {
         let relay = self.inner.relay.as_deref();
-        // Renewing the lease detects recent data loss in the store while the sessions can still
-        // rewrite their state.
-        OptionFuture::from(relay.map(Relay::refresh_peers)).await;
+        let deadline = self.inner.environment.clock.now().after(self.inner.drain_timeout);
         // Drain the relay first, so that other nodes do not see a session as ended.
-        let sessions = async { self.inner.directory.send(Drain).await };
+        let sessions = async { self.inner.directory.send(Drain { deadline }).await };
         // A node that has stopped has nothing left to drain.
         let _ = join(OptionFuture::from(relay.map(Relay::drain)), sessions).await;
         let not_durable = match &self.inner.store {
-            Some(store) => store.address.send(CloseStore).await.unwrap_or(0),
+            Some(store) => store.address.send(CloseStore { deadline }).await.unwrap_or(0),
             None => 0,
         };
         OptionFuture::from(relay.map(Relay::close_links)).await;
@@ -184,7 +181,8 @@ impl NodeInner {
         config: &NodeConfig,
         environment: Environment,
         placement: Placement,
-        storage: Option<Box<dyn Storage>>,
+        storage: Option<Box<dyn SessionLog>>,
+        lease: Option<Duration>,
     ) -> Self {
         let Threads { event_loops, shared, queue, sessions } =
             Threads::start(config, &environment, placement);
@@ -193,9 +191,9 @@ impl NodeInner {
         let feeds = Arc::new(FeedHub::new(
             environment.clone(),
             storage.as_deref(),
+            lease,
             config.max_session_duration,
         ));
-        let lease = storage.as_ref().and_then(|storage| storage.lease());
 
         // The store and the sessions need the directory's address before it can be started.
         let (sender, mailbox) = channel(MAILBOX_CAPACITY);
@@ -241,6 +239,7 @@ impl NodeInner {
             environment,
             max_session_duration: config.max_session_duration,
             stall_timeout: config.stall_timeout,
+            drain_timeout: config.drain_timeout,
             stream_limit: StreamLimit::new(config.max_streams),
             picture_permit: Semaphore::new(1),
             output_readers: watch::SharedReaders::default(),

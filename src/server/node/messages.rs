@@ -283,45 +283,43 @@ pub(crate) enum DeleteOutcome {
 pub(crate) struct GetNodeStatus;
 
 /// Node → SessionDirectory: stops admitting sessions and ends the running ones. The reply is sent
-/// when every stream has received its end frame or the drain timeout has expired.
+/// when every stream has received its end frame or `deadline` has passed.
 #[derive(Debug, Clone, Copy, Message)]
 #[rtype(result = "()")]
-pub(crate) struct Drain;
+pub(crate) struct Drain {
+    pub deadline: Moment,
+}
 
-/// Node → SessionStore: commits the pending writes and deletions now, except for updates held back
-/// after a lease expiry. The reply is the given session's error in this commit, if any.
+/// Node → SessionStore: commits the pending writes and deletions now. The reply is
+/// the given session's error in this commit, if any.
 #[derive(Debug, Clone, Copy, Message)]
 #[rtype(result = "Result<(), StorageError>")]
 pub(crate) struct FlushStore {
     pub session: SessionId,
-    /// Present to delete the session in this commit. If the deletion were a separate message, an
+    /// Whether to delete the session in this commit. If the deletion were a separate message, an
     /// earlier commit could receive its error.
-    pub deletion: Option<DeletionCause>,
-}
-
-/// Why a session is deleted, which decides a conflict with a takeover if the store loses the deletion.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum DeletionCause {
-    /// A client has asked for it, so the deletion is repeated even after a takeover.
-    Request,
-    /// Its creation has failed. A takeover wins, because a retry may have joined the session there.
-    FailedCreation,
+    pub is_deletion: bool,
 }
 
 /// SessionDirectory → SessionStore, during a drain: all sessions have ended, so release them for
 /// other nodes to take over.
 #[derive(Debug, Clone, Copy, Message)]
 #[rtype(result = "()")]
-pub(crate) struct ReleaseAll;
+pub(crate) struct ReleaseAll {
+    /// The end of the retries of the final commit.
+    pub deadline: Moment,
+}
 
 /// Node → SessionStore, at shutdown: commits pending writes and closes the store. The reply is the
 /// number of sessions with a failed write plus the number of writes and deletions still pending.
 #[derive(Debug, Clone, Copy, Message)]
 #[rtype(result = "usize")]
-pub(crate) struct CloseStore;
+pub(crate) struct CloseStore {
+    /// The end of the retries of the final commit.
+    pub deadline: Moment,
+}
 
-/// LeaseRenewer → SessionStore: the lease was renewed, or waits for a repair. The store may have to be
-/// verified.
+/// LeaseRenewer → SessionStore: the lease was renewed, so the sessions may have to be verified.
 #[derive(Debug, Clone, Copy, Message)]
 #[rtype(result = "()")]
 pub(crate) struct CheckStore;
@@ -352,26 +350,11 @@ pub(crate) struct SyncRoster {
 /// Node → SessionStore: applies `change`, if any, to a name in the shared store, and returns its
 /// binding.
 #[derive(Debug, Message)]
-#[rtype(result = "Result<NameLookup, StorageError>")]
+#[rtype(result = "Result<Option<Binding>, StorageError>")]
 pub(crate) struct SyncName {
     pub key: NameKey,
     pub change: Option<NameChange>,
 }
-
-/// A name's binding in the store.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct NameLookup {
-    pub binding: Option<Binding>,
-    /// Whether the store was complete. Otherwise the binding may be an outdated one, and a new session
-    /// has not got the name.
-    pub is_final: bool,
-}
-
-/// Node → SessionStore: asks whether the shared store is complete, which it is not for at least one
-/// lease after it has lost data.
-#[derive(Debug, Clone, Copy, Message)]
-#[rtype(result = "bool")]
-pub(crate) struct IsStoreComplete;
 
 /// Node → SessionStore: lists a tenant's persistent sessions in the shared store.
 #[derive(Debug, Message)]
@@ -389,11 +372,6 @@ pub(crate) struct BeginStartup;
 #[rtype(result = "()")]
 pub(crate) struct EndStartup;
 
-/// Node → SessionStore: reports that a session's owner has released it for this node.
-#[derive(Debug, Clone, Copy, Message)]
-#[rtype(result = "()")]
-pub(crate) struct OfferSession(pub SessionId);
-
 /// Node → SessionStore: commits the pending writes, and lists the stored sessions of all nodes.
 #[derive(Debug, Clone, Copy, Message)]
 #[rtype(result = "Result<Vec<SessionId>, StorageError>")]
@@ -405,13 +383,8 @@ pub(crate) struct ListAllStored;
 #[rtype(result = "Result<Option<StoredSession>, StorageError>")]
 pub(crate) struct ReadStored(pub SessionId);
 
-/// Node → SessionStore: deletes a session if the store has lost its log, and replies whether it did.
-#[derive(Debug, Clone, Copy, Message)]
-#[rtype(result = "Result<bool, StorageError>")]
-pub(crate) struct DeleteLost(pub SessionId);
-
 /// Node → SessionStore: commits the pending writes, and checks that none of this session's has
-/// failed or is held back. The reply is sent once the commit has completed.
+/// failed. The reply is sent once the commit has completed.
 #[derive(Debug, Clone, Copy, Message)]
 #[rtype(result = "Result<(), StorageError>")]
 pub(crate) struct ConfirmStored(pub SessionId);
@@ -427,14 +400,10 @@ pub(crate) struct ListOrphans(pub usize);
 #[rtype(result = "Result<(), StorageError>")]
 pub(crate) struct ReleaseSession(pub SessionId);
 
-/// SessionStore → SessionDirectory: a session that is not resident has been taken over by another
-/// node, or has lost data in the store.
+/// SessionStore → SessionDirectory: another node has taken a session over, or the store has lost it.
 #[derive(Debug, Message)]
 #[rtype(result = "()")]
-pub(crate) struct StoredSessionChanged {
-    pub session: SessionId,
-    pub error: StorageError,
-}
+pub(crate) struct SessionDeparted(pub SessionId);
 
 /// Node → SessionStore: acquires ownership of a stored session and reads its records.
 #[derive(Debug, Clone, Copy, Message)]

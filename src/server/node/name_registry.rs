@@ -2,30 +2,27 @@
 //!
 //! A standalone node holds the names in memory, and rebuilds them from its sessions' records at
 //! startup. In a cluster they are in the shared store, and each node caches them. Each node also
-//! remembers the bindings of its own sessions, so that it can repeat them if the store loses them.
+//! knows the names of its own sessions, which it resolves without the store while it has a lease.
 
-use std::collections::{BTreeMap, VecDeque};
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 
 use actix::{Message, Recipient};
 use weir_policy::access::Tenant;
 use weir_policy::ids::{SessionId, SessionName};
-use weir_policy::names::{Binding, NO_TOKEN, NameChange, NameKey, NameTable};
+use weir_policy::names::{Binding, NameChange, NameKey, NameTable};
 use weir_protocol::stream::options::StreamOptions;
 use weir_session::error::NodeError;
 use weir_session::session_index::SessionIndex;
 
-use crate::messages::{NameLookup, SyncName};
+use crate::messages::SyncName;
 
 /// Maximum number of names that a cluster node caches. Each takes about 150 bytes.
 const MAX_CACHED_NAMES: usize = 1 << 16;
-/// Number of released names to remember, in case the store loses their release.
-const MAX_RELEASED: usize = 1_000;
 
-/// Node → SessionStore: has the names of this node's sessions bound again whenever the shared store
-/// may have lost them, and at least once per `interval`.
+/// Node → SessionStore: has the names of this node's sessions renewed after each interruption of the
+/// lease, and at least once per `interval`.
 #[derive(Debug, Message)]
 #[rtype(result = "()")]
 pub(crate) struct MaintainNames {
@@ -40,11 +37,10 @@ pub(crate) struct Names {
     table: Mutex<NameTable>,
     /// The names of the sessions that this node owns, including evicted ones.
     owned: Mutex<BTreeMap<SessionId, OwnedName>>,
-    released: Mutex<VecDeque<(NameKey, SessionId)>>,
+    /// The owned sessions whose state is [`NameState::Unbound`], which each commit looks up.
+    unbound: Mutex<BTreeSet<SessionId>>,
     resident: SessionIndex,
     shared: Option<Recipient<SyncName>>,
-    /// The number of resets of the store before the owned names were last verified.
-    verified_resets: AtomicU64,
 }
 
 /// The name of one of this node's sessions.
@@ -57,20 +53,13 @@ pub(crate) struct OwnedName {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum NameState {
-    /// The session is being created, and has not got its name yet.
-    New,
-    /// The store was not asked since the session was taken over.
+    /// The session is new, and must not be stored before it has its name.
+    Unbound,
+    /// The session has its name, but its creation can still fail. Requests for it wait.
+    Creating,
+    /// The session has not been seen with its name since it was restored, or has been seen without it.
     Unconfirmed,
-    /// The store has bound the name to another session. Only a complete store can give it back,
-    /// because an incomplete one may just have lost that binding.
-    Contested,
     Bound,
-}
-
-impl NameState {
-    pub(crate) fn is_unsettled(self) -> bool {
-        matches!(self, Self::Unconfirmed | Self::Contested)
-    }
 }
 
 impl Names {
@@ -78,10 +67,9 @@ impl Names {
         Self {
             table: Mutex::default(),
             owned: Mutex::default(),
-            released: Mutex::default(),
+            unbound: Mutex::default(),
             resident,
             shared,
-            verified_resets: AtomicU64::default(),
         }
     }
 
@@ -90,46 +78,52 @@ impl Names {
         &self,
         key: &NameKey,
         change: Option<NameChange>,
-    ) -> Result<NameLookup, NodeError> {
+    ) -> Result<Option<Binding>, NodeError> {
         if let Some(store) = &self.shared {
             return Ok(store.send(SyncName { key: key.clone(), change }).await??);
         }
-        // Without a shared store no binding is lost, so none needs a token.
-        let binding = lock(&self.table).apply(key, change, NO_TOKEN);
-        let lookup = NameLookup { binding, is_final: true };
-        self.update_state(key, change, lookup);
-        Ok(lookup)
+        let binding = lock(&self.table).apply(key, change);
+        self.update_state(change, binding);
+        Ok(binding)
     }
 
     /// Records what the shared store has after `change`.
-    pub(crate) fn observe(&self, key: &NameKey, change: Option<NameChange>, lookup: NameLookup) {
-        self.update_state(key, change, lookup);
-        let Some(binding) = lookup.binding else { return };
+    pub(crate) fn observe(
+        &self,
+        key: &NameKey,
+        change: Option<NameChange>,
+        binding: Option<Binding>,
+    ) {
+        self.update_state(change, binding);
         let cache = &mut lock(&self.table).0;
         if cache.len() >= MAX_CACHED_NAMES {
             cache.clear();
         }
-        cache.insert(key.clone(), binding);
+        match binding {
+            Some(binding) => cache.insert(key.clone(), binding),
+            None => cache.remove(key),
+        };
     }
 
-    /// Updates the state of a name of this node's own after an attempt to bind it.
-    fn update_state(&self, key: &NameKey, change: Option<NameChange>, lookup: NameLookup) {
-        let Some(NameChange::Bind { binding } | NameChange::Rebind(binding)) = change else {
+    /// Updates the state of a name of this node's own, which has the binding `found` after `change`.
+    fn update_state(&self, change: Option<NameChange>, found: Option<Binding>) {
+        let Some(NameChange::Bind(requested) | NameChange::Renew(requested)) = change else {
             return;
         };
+        let session = requested.session;
+        let has_name = found.is_some_and(|found| found.session == session);
+
         let mut owned = lock(&self.owned);
-        let Some(name) = owned.get_mut(&binding.session).filter(|name| name.key == *key) else {
-            return;
-        };
-        match lookup.binding.filter(|found| found.session == binding.session) {
-            Some(_) if name.state == NameState::Contested && !lookup.is_final => {}
-            Some(found) => {
-                name.binding = found;
-                name.state = NameState::Bound;
+        let Some(name) = owned.get_mut(&session) else { return };
+        name.state = match name.state {
+            NameState::Unbound if has_name => {
+                lock(&self.unbound).remove(&session);
+                NameState::Creating
             }
-            None if name.state == NameState::New => {}
-            None => name.state = NameState::Contested,
-        }
+            NameState::Unconfirmed | NameState::Bound if has_name => NameState::Bound,
+            NameState::Unconfirmed | NameState::Bound => NameState::Unconfirmed,
+            state @ (NameState::Unbound | NameState::Creating) => state,
+        };
     }
 
     /// Returns a name's binding as this node last saw it.
@@ -142,10 +136,6 @@ impl Names {
         let table = lock(&self.table);
         let bindings = table.0.iter().filter(|(key, _)| key.tenant == *tenant);
         bindings.map(|(key, binding)| (key.name, *binding)).collect()
-    }
-
-    pub(crate) fn forget_cached(&self, key: &NameKey) {
-        lock(&self.table).0.remove(key);
     }
 
     /// Forgets the cached names except for those of the sessions for which `is_used` holds.
@@ -166,7 +156,10 @@ impl Names {
         let name = stream.name.or(is_persistent.then(|| session.into()))?;
         let key = NameKey { tenant: tenant.clone(), name };
         let request_digest = stream.request_digest;
-        let binding = Binding { session, request_digest, is_persistent, token: NO_TOKEN };
+        let binding = Binding { session, request_digest, is_persistent };
+        if state == NameState::Unbound {
+            lock(&self.unbound).insert(session);
+        }
         Some(lock(&self.owned).entry(session).or_insert(OwnedName { key, binding, state }).clone())
     }
 
@@ -186,7 +179,20 @@ impl Names {
 
     /// Returns whether `session` is being created on this node.
     pub(crate) fn is_new(&self, session: SessionId) -> bool {
-        self.owned(session).is_some_and(|name| name.state == NameState::New)
+        let is_new =
+            |name: &OwnedName| matches!(name.state, NameState::Unbound | NameState::Creating);
+        lock(&self.owned).get(&session).is_some_and(is_new)
+    }
+
+    /// Returns the new sessions that do not have their names yet.
+    pub(crate) fn unbound(&self) -> BTreeSet<SessionId> {
+        lock(&self.unbound).clone()
+    }
+
+    /// Ends the creation of `session`. Its `state` is `Bound` if that has succeeded.
+    pub(crate) fn finish_creation(&self, session: SessionId, state: NameState) {
+        lock(&self.owned).entry(session).and_modify(|name| name.state = state);
+        lock(&self.unbound).remove(&session);
     }
 
     /// Returns the binding of `session` if it is this node's, and had `name` when the store was last
@@ -196,56 +202,16 @@ impl Names {
         (owned.state == NameState::Bound && owned.key.name == name).then_some(owned.binding)
     }
 
-    pub(crate) fn unsettled(&self) -> Vec<OwnedName> {
+    /// Returns the changes that renew the names of this node's sessions.
+    pub(crate) fn renewals(&self) -> Vec<(NameKey, Option<NameChange>)> {
         let owned = lock(&self.owned);
-        owned.values().filter(|name| name.state.is_unsettled()).cloned().collect()
-    }
-
-    /// Gives one of this node's sessions another name, which has yet to be bound.
-    pub(crate) fn rename(&self, session: SessionId, name: SessionName) -> Option<OwnedName> {
-        let mut owned = lock(&self.owned);
-        let renamed = owned.get_mut(&session)?;
-        renamed.key.name = name;
-        renamed.state = NameState::Unconfirmed;
-        Some(renamed.clone())
-    }
-
-    /// Returns the changes that repeat the recent releases, and bind the names of this node's sessions
-    /// again.
-    pub(crate) fn to_changes(&self) -> Vec<(NameKey, Option<NameChange>)> {
-        let released = lock(&self.released).clone().into_iter();
-        let releases = released.map(|(key, session)| (key, Some(NameChange::Release(session))));
-        let owned = lock(&self.owned);
-        let existing = owned.values().filter(|name| name.state != NameState::New);
-        let bindings =
-            existing.map(|name| (name.key.clone(), Some(NameChange::Rebind(name.binding))));
-        releases.chain(bindings).collect()
-    }
-
-    /// Records that the names were bound again after so many `resets` of the store.
-    pub(crate) fn record_verification(&self, resets: u64) {
-        self.verified_resets.store(resets, Ordering::SeqCst);
-    }
-
-    pub(crate) fn is_verified_after(&self, resets: u64) -> bool {
-        self.verified_resets.load(Ordering::SeqCst) == resets
+        let bound = owned.values().filter(|name| name.state != NameState::Unbound);
+        bound.map(|name| (name.key.clone(), Some(NameChange::Renew(name.binding)))).collect()
     }
 
     /// Records that `session` has left this node. Its name stays bound.
     pub(crate) fn disown(&self, session: SessionId) {
         lock(&self.owned).remove(&session);
-    }
-
-    /// Frees the name of a session that the store lacks, but only once, because an owner that is cut
-    /// off may return with it.
-    pub(crate) fn release_lost(&self, session: SessionId) {
-        self.release(session);
-        self.forget_release(session);
-    }
-
-    /// Stops repeating the release of a session's name.
-    pub(crate) fn forget_release(&self, session: SessionId) {
-        lock(&self.released).retain(|(_, released)| *released != session);
     }
 
     /// Frees the name of a session that this node has removed. A shared store is updated in the
@@ -257,11 +223,8 @@ impl Names {
         }
         let Some(OwnedName { key, .. }) = lock(&self.owned).remove(&session) else { return };
         let change = Some(NameChange::Release(session));
-        lock(&self.table).apply(&key, change, NO_TOKEN);
+        lock(&self.table).apply(&key, change);
         if let Some(store) = &self.shared {
-            let mut released = lock(&self.released);
-            released.push_front((key.clone(), session));
-            released.truncate(MAX_RELEASED);
             store.do_send(SyncName { key, change });
         }
     }

@@ -179,10 +179,10 @@ impl Node {
         let ready = self.replay_stored(store, session, stored).await?;
 
         let RestoredSession { prepared, restored, checkpoint } = ready;
-        let PreparedSession { solver, mut stream, warnings } = prepared;
+        let PreparedSession { solver, stream, warnings } = prepared;
         let tenant = restored.tenant.clone();
         let takeover = restored.is_takeover.then(|| restored.previous_owner.clone());
-        self.restore_name(session, &tenant, &mut stream).await;
+        self.restore_name(session, &tenant, &stream).await;
         store.unreadable.remove(session);
         let open = OpenSession {
             tenant: tenant.clone(),

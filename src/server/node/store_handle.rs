@@ -9,7 +9,7 @@ use weir_runtime::environment::Environment;
 use weir_runtime::moment::Moment;
 use weir_session::actor::StoreLink;
 use weir_session::write_queue::WriteQueue;
-use weir_store::Storage;
+use weir_store::SessionLog;
 
 use crate::Node;
 use crate::actors::lease::{Lease, LeaseRenewer};
@@ -38,17 +38,23 @@ pub(crate) struct StoreHandle {
 impl StoreHandle {
     /// Starts the store's actor, and for a shared store the actor that renews the node's lease.
     pub(crate) fn start(
-        mut storage: Box<dyn Storage>,
+        mut storage: Box<dyn SessionLog>,
         durability: Durability,
         environment: &Environment,
         placement: Placement,
         directory: &Addr<SessionDirectory>,
     ) -> Self {
-        let lease_duration = storage.lease();
         let store_activity = StoreActivity::default();
         let health = Arc::<StoreHealth>::default();
-        let lease = storage.take_leases().zip(lease_duration).map(|(leases, duration)| {
-            Lease::acquire(leases, duration, environment.clone(), Arc::clone(&health))
+        let is_shared = storage.cluster().is_some();
+        let lease = storage.cluster().and_then(|cluster| {
+            let leases = cluster.take_leases()?;
+            Some(Lease::acquire(
+                leases,
+                cluster.lease_duration(),
+                environment.clone(),
+                Arc::clone(&health),
+            ))
         });
 
         let store = SessionStore::new(
@@ -77,7 +83,7 @@ impl StoreHandle {
             health,
             restored: Arc::default(),
             unreadable: Arc::default(),
-            is_shared: lease_duration.is_some(),
+            is_shared,
         }
     }
 

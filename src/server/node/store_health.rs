@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 use std::mem::discriminant;
 use std::ops::Range;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -30,7 +30,6 @@ pub(crate) struct StoreHealth {
     /// The nodes that have recently lost their leases, with the time at which that was noticed.
     departed: Mutex<VecDeque<(Peer, Moment)>>,
     takeovers: Mutex<RecentTakeovers>,
-    resets: AtomicU64,
     membership: Mutex<Option<Membership>>,
     /// Whether the last lease renewal found the store full.
     is_full: AtomicBool,
@@ -104,9 +103,9 @@ impl StoreHealth {
         self.takeovers.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Returns the number of lease renewals that found that the store may have lost data.
-    pub(crate) fn resets(&self) -> u64 {
-        self.resets.load(Ordering::Relaxed)
+    /// Returns whether the last lease renewal found the store full.
+    pub(crate) fn is_full(&self) -> bool {
+        self.is_full.load(Ordering::Relaxed)
     }
 
     /// Returns the cluster membership, or `None` if the storage is not shared.
@@ -144,13 +143,18 @@ impl StoreHealth {
     /// Fails if the store is known to reject new sessions, or the writes of `session`. An unreachable
     /// shared store does not count: updates wait for it, until the node's lease expires.
     pub(crate) fn check_writable(&self, session: Option<SessionId>) -> Result<(), NodeError> {
-        if self.is_full.load(Ordering::Relaxed) {
+        if self.is_full() {
             return Err(NodeError::StoreFull);
         }
         match session.and_then(|session| self.failed_writes().get(&session).cloned()) {
             Some(StorageError::Full) => Err(NodeError::StoreFull),
             Some(error @ StorageError::Failed(_)) => Err(NodeError::Store(error)),
-            Some(StorageError::Partitioned(_) | StorageError::DataLost | StorageError::Fenced)
+            Some(
+                StorageError::Partitioned(_)
+                | StorageError::NeedsCheckpoint
+                | StorageError::Fenced
+                | StorageError::Lost,
+            )
             | None => Ok(()),
         }
     }
@@ -172,19 +176,17 @@ impl StoreHealth {
         lease: Duration,
         during: Range<Moment>,
     ) {
-        let LeaseRenewal { local: own, peers: others, run, was_erased, is_full, warnings, .. } =
-            renewal;
+        let LeaseRenewal {
+            local: own,
+            peers: others,
+            has_store_changed,
+            was_held,
+            was_erased,
+            is_full,
+            warnings,
+        } = renewal;
         let [sent, received] =
             [during.start, during.end].map(|moment| moment.since(Moment::default()));
-
-        // A new node has nothing that the store could have lost.
-        let previous_run = self.with_lease(|state| state.run());
-        let has_reconnected = previous_run.is_some() && renewal.has_reconnected;
-        let had_expired = previous_run.is_some() && !renewal.was_held && !was_erased;
-        let may_have_lost_writes = previous_run.is_some() && renewal.may_have_lost_writes;
-        let is_new_run = previous_run.is_some_and(|previous| previous != run);
-        let is_reset = has_reconnected || had_expired || may_have_lost_writes || is_new_run;
-        self.resets.fetch_add(is_reset.into(), Ordering::Relaxed);
 
         self.is_full.store(is_full, Ordering::Relaxed);
         self.update(recorder, |failures| failures.full = is_full.then_some(StorageError::Full));
@@ -193,25 +195,14 @@ impl StoreHealth {
         }
 
         let mut membership = self.lock();
-        let (mut lease_state, previous) = match membership.take() {
-            Some(Membership { lease_state, others, .. }) => (lease_state, others),
-            None => (LeaseState::new(lease, received, run), vec![]),
+        let (lease_state, previous) = match membership.take() {
+            Some(Membership { mut lease_state, others, .. }) => {
+                let view = StoreView { has_changed: has_store_changed, had_expired: !was_held };
+                lease_state.renew(sent..received, view);
+                (lease_state, others)
+            }
+            None => (LeaseState::new(lease, sent), vec![]),
         };
-        let has_repaired = |peer: &Peer| peer.repair.is_none_or(|repair| repair.run == run);
-        let is_new_repair = |peer: &Peer| {
-            peer.repair.is_some_and(|repair| repair.run == run)
-                && !previous.iter().any(|known| known.key == peer.key && has_repaired(known))
-        };
-        let view = StoreView {
-            run,
-            has_reconnected,
-            had_expired,
-            may_have_lost_writes,
-            have_peers_repaired: others.iter().all(has_repaired),
-            has_new_repair: others.iter().any(is_new_repair),
-        };
-
-        lease_state.renew(sent..received, view);
         *membership = Some(Membership { lease_state, own, others: others.clone(), warnings });
         drop(membership);
         self.record_peers(recorder, &previous, &others, during.end);

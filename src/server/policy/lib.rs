@@ -4,6 +4,7 @@
 
 pub mod access;
 pub mod admission;
+pub mod claim;
 pub mod convergence;
 pub mod correction;
 pub mod cost_merge;
@@ -11,7 +12,6 @@ pub mod digest;
 pub mod durability;
 pub mod epochs;
 pub mod fair_queue;
-pub mod history;
 pub mod idempotency;
 pub mod ids;
 pub mod invariants;

@@ -1,14 +1,14 @@
 //! Session names. Within a tenant, a name is an alias for the internal ID of at most one session.
 //!
-//! A new session gets a name only while it is free, and a name is released only for the session that
-//! it is bound to. A late or repeated change therefore cannot affect a later session of the same name.
+//! Two rules keep a name and its session together, wherever a node fails:
 //!
-//! After the store has lost writes, two sessions can claim one name. The later binding wins, by the
-//! store's clock. The other session is renamed, and keeps its history.
+//! 1. A name is bound before the first checkpoint of its session is written. An interrupted creation
+//!    therefore leaves no stored session that could claim the name later, after a client has used it again.
+//! 2. A name is freed only after its session is marked as deleted. A creator that was only frozen
+//!    therefore cannot store its session any more.
 //!
-//! A node that takes a session over may find its name free. It cannot tell whether the creation was
-//! interrupted or the binding was lost, so it binds the name without a token, which loses every
-//! conflict. The binding gets a token before a creation is acknowledged with that session.
+//! What an interruption can leave is a name without a session. Reads treat it as unknown, and the next
+//! creation frees it.
 
 use std::collections::BTreeMap;
 
@@ -16,9 +16,6 @@ use serde::{Deserialize, Serialize};
 
 use crate::access::Tenant;
 use crate::ids::{SessionId, SessionName};
-
-/// The [`Binding::token`] of a binding whose time is unknown, or that no shared store has made.
-pub const NO_TOKEN: u64 = 0;
 
 /// A session name and the tenant within which it is unique.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -35,26 +32,18 @@ pub struct Binding {
     /// Digest of the request that created the session.
     pub request_digest: u128,
     pub is_persistent: bool,
-    /// Time at which the name was first bound to the session, in microseconds on the store's clock, or
-    /// [`NO_TOKEN`].
-    pub token: u64,
 }
 
 /// An idempotent change to one name.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum NameChange {
-    /// Binds the name with a new token, unless it is bound already. A binding of this session that has
-    /// no token gets one.
-    Bind { binding: Binding },
-    /// Binds the name of an existing session again, unless it has a binding with at least this token.
-    Rebind(Binding),
+    /// Binds the name, unless it is bound to another session.
+    Bind(Binding),
+    /// Postpones the expiry of the name, if it is still bound to this session. Only the name of a session
+    /// that is not persistent expires, so that a failed node does not leave it behind.
+    Renew(Binding),
     /// Frees the name if it is bound to this session.
     Release(SessionId),
-}
-
-/// Returns the name that a session gets if a later one has its own.
-pub fn displaced_name(session: SessionId) -> SessionName {
-    SessionName::new(&format!("displaced-{session}")).expect("the name has 46 valid characters")
 }
 
 /// Why a name could not be resolved, or a named session could not be created.
@@ -71,31 +60,19 @@ pub enum NameError {
 pub struct NameTable(pub BTreeMap<NameKey, Binding>);
 
 impl NameTable {
-    /// Applies `change`, if any, and returns the name's binding afterward. A new binding gets `token`.
-    /// O(log names).
-    pub fn apply(
-        &mut self,
-        key: &NameKey,
-        change: Option<NameChange>,
-        token: u64,
-    ) -> Option<Binding> {
-        match (change, self.0.get(key)) {
-            (Some(NameChange::Bind { binding }), bound)
-                if bound.is_none_or(|bound| {
-                    bound.session == binding.session && bound.token == NO_TOKEN
-                }) =>
-            {
-                self.0.insert(key.clone(), Binding { token, ..binding });
-            }
-            (Some(NameChange::Rebind(binding)), bound)
-                if bound.is_none_or(|bound| bound.token < binding.token) =>
+    /// Applies `change`, if any, and returns the name's binding afterward. O(log names).
+    pub fn apply(&mut self, key: &NameKey, change: Option<NameChange>) -> Option<Binding> {
+        let holder = self.0.get(key).map(|bound| bound.session);
+        match change {
+            Some(NameChange::Bind(binding))
+                if holder.is_none_or(|holder| holder == binding.session) =>
             {
                 self.0.insert(key.clone(), binding);
             }
-            (Some(NameChange::Release(session)), Some(bound)) if bound.session == session => {
+            Some(NameChange::Release(session)) if holder == Some(session) => {
                 self.0.remove(key);
             }
-            _ => {}
+            Some(NameChange::Bind(_) | NameChange::Renew(_) | NameChange::Release(_)) | None => {}
         }
         self.0.get(key).copied()
     }

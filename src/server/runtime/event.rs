@@ -8,8 +8,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use weir_policy::correction::DriftKind;
-use weir_policy::history::VersionRange;
-use weir_policy::ids::{FeedName, SessionId, SessionName, SubscriptionId, SystemVersion, WorkerId};
+use weir_policy::ids::{FeedName, SessionId, SubscriptionId, SystemVersion, WorkerId};
 use weir_policy::scheduling::Lane;
 use weir_protocol::problem::ProblemKind;
 use weir_protocol::stream::frame::EndReason;
@@ -156,19 +155,21 @@ pub enum Event {
     /// This node serves none of its persisted sessions until `LeaseRegained`.
     LeaseExpired,
     LeaseRegained,
-    /// The store has lost all of its data, so the sessions that no node has in memory are lost.
+    /// The store has lost all of its data.
     StoreErased,
-    /// The store has lost data of a session that is not in memory, and so cannot be written again. Or
-    /// it has another history of the session, for which this node gives up the `discarded` versions.
+    /// The store lacks a durable version of a session that this node has owned.
     SessionLost {
         session: SessionId,
-        discarded: Option<VersionRange>,
     },
-    /// The store has lost the binding of `name` to `session`, and the later session `holder` has it.
-    NameLost {
+    /// The node has saved its copy of a lost session as an export.
+    CopySaved {
         session: SessionId,
-        name: SessionName,
-        holder: SessionId,
+        location: String,
+    },
+    /// The node cannot save that copy, and tries again while it runs.
+    CopyFailed {
+        session: SessionId,
+        error: String,
     },
     /// An iteration took much longer than is `usual` for its session.
     SlowIteration {
@@ -288,8 +289,9 @@ impl Event {
             | Self::ReplicaMismatch { session, .. }
             | Self::QuorumMissed { session, .. }
             | Self::QuorumRecovered { session }
-            | Self::SessionLost { session, .. }
-            | Self::NameLost { session, .. }
+            | Self::SessionLost { session }
+            | Self::CopySaved { session, .. }
+            | Self::CopyFailed { session, .. }
             | Self::SlowIteration { session, .. }
             | Self::FeedGap { session, .. }
             | Self::ValidatorsMissing { session }
@@ -407,11 +409,9 @@ impl fmt::Display for Event {
             Self::LeaseExpired => write!(f, "lease_expired"),
             Self::StoreErased => write!(f, "store_erased"),
             Self::LeaseRegained => write!(f, "lease_regained"),
-            Self::SessionLost { session, discarded: None } => write!(f, "session_lost {session}"),
-            Self::SessionLost { session, discarded: Some(VersionRange { after, last }) } => {
-                write!(f, "session_lost {session} versions after {} up to {}", after.0, last.0)
-            }
-            Self::NameLost { session, name, .. } => write!(f, "name_lost {session} {name}"),
+            Self::SessionLost { session } => write!(f, "session_lost {session}"),
+            Self::CopySaved { session, location } => write!(f, "copy_saved {session} {location}"),
+            Self::CopyFailed { session, error } => write!(f, "copy_failed {session} {error}"),
             Self::SlowIteration { session, elapsed, usual } => {
                 write!(f, "slow_iteration {session} took {elapsed:?} instead of {usual:?}")
             }

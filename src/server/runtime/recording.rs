@@ -132,7 +132,7 @@ pub fn notice(event: &Event) -> Option<String> {
         Event::StoreRecovered => "reached the store again".to_owned(),
         Event::DrainStarted { .. } => "started to drain".to_owned(),
         Event::SessionLost { .. } => "found a session lost".to_owned(),
-        Event::NameLost { name, .. } => format!("lost the name {name}"),
+        Event::CopySaved { .. } => "saved the copy of a lost session".to_owned(),
         Event::RestoreFailed { .. } => "failed to restore a session".to_owned(),
         Event::QuantumFailed { .. } | Event::SetupFailed { .. } => "had a worker panic".to_owned(),
         Event::Corrected { correction, .. } => {

@@ -46,8 +46,7 @@ pub enum SeededBug {
     VerifiesAgainstInitialSystem,
     /// Sessions are admitted and allowed to grow regardless of the memory limit.
     IgnoresMemoryLimit,
-    /// Sessions are taken over as soon as the owner's lease is missing, although the store may only
-    /// have lost it.
+    /// Sessions are taken over as soon as the owner's lease has expired, even just after an outage.
     TakesOverFromLiveOwner,
     /// A node that has lost its lease keeps serving sessions that other nodes have taken over.
     ContinuesWithoutLease,
@@ -93,18 +92,10 @@ pub enum SeededBug {
     MislabelsSystem,
     /// A watch reads the outputs only after solved states.
     WatchIgnoresErrors,
-    /// A repeated deletion does not outrank a takeover of the state that it deleted.
-    DeletionYieldsToTakeover,
-    /// A name is bound again only if it is free, so that an earlier binding wins.
-    EarlierBindingWins,
-    /// The store counts as complete one lease period after a loss, whether or not it is repaired.
-    IgnoresUnrepairedPeers,
     /// A restored session ends if its first solve fails in a way that ends a new session.
     EndsRestoredSession,
     /// Renewals, takeovers, confirmations and names count without waiting for the replicas.
     AuthorityIgnoresReplicas,
-    /// A repair replaces a diverged history if its own epoch is the later one.
-    LaterEpochWins,
     /// An update stream keeps reading, however many of its updates are pending.
     IgnoresWindow,
     /// The updates that a stream has queued behind a batch are never sent to their session.
@@ -114,7 +105,7 @@ pub enum SeededBug {
 }
 
 impl SeededBug {
-    pub const ALL: [Self; 46] = [
+    pub const ALL: [Self; 42] = [
         Self::AcknowledgesTooEarly,
         Self::PersistsTooLate,
         Self::SkipsDeduplication,
@@ -152,12 +143,8 @@ impl SeededBug {
         Self::MislabelsOutputs,
         Self::MislabelsSystem,
         Self::WatchIgnoresErrors,
-        Self::DeletionYieldsToTakeover,
-        Self::EarlierBindingWins,
-        Self::IgnoresUnrepairedPeers,
         Self::EndsRestoredSession,
         Self::AuthorityIgnoresReplicas,
-        Self::LaterEpochWins,
         Self::IgnoresWindow,
         Self::ForgetsQueuedUpdates,
         Self::RejectsUpdateInDoubt,

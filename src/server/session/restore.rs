@@ -35,6 +35,8 @@ pub struct RestoredSession {
 pub enum RecoveryError {
     #[error("the store has lost its records")]
     Lost,
+    #[error("the store has lost durable updates of it; see `session_lost` in the log")]
+    Behind,
     #[error("invalid checkpoint: {0}")]
     Session(RecordError),
     #[error("invalid update record {index}: {error}")]
@@ -156,6 +158,9 @@ pub fn replay_records(
     if stored.checkpoint.is_empty() {
         return Err(RecoveryError::Lost);
     }
+    if stored.is_behind {
+        return Err(RecoveryError::Behind);
+    }
     let mut record =
         SessionRecord::from_bytes(session, &stored.checkpoint).map_err(RecoveryError::Session)?;
 
@@ -182,6 +187,8 @@ pub fn replay_intact_prefix(
     session: SessionId,
     mut stored: StoredSession,
 ) -> Result<SessionRecord, RecoveryError> {
+    // Records that only lack later updates are such a prefix.
+    stored.is_behind = false;
     let replayed = match replay_records(session, &stored) {
         Err(RecoveryError::Updates { index, .. } | RecoveryError::Missing { index, .. }) => {
             stored.updates.truncate(index);

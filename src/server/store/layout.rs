@@ -21,7 +21,7 @@ impl Layouts {
     }
 
     /// Parses the mark of a store, and checks that this version opens it.
-    pub(super) fn check(&self, mark: &str) -> Result<u8, StorageError> {
+    pub(crate) fn check(&self, mark: &str) -> Result<u8, StorageError> {
         let mark = mark.trim();
         mark.parse().ok().filter(|layout| self.0.contains(layout)).ok_or_else(|| {
             StorageError::new(format!(

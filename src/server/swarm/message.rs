@@ -162,13 +162,7 @@ pub enum SessionRequest {
     /// Requests a backup of the session.
     Export,
     Delete,
-    /// Binds the name of a new session in the store. The owner does that, because it must remember
-    /// the resulting [`Binding`], in order to repeat it if the store loses it.
-    BindName,
-    /// Deletes a session whose `BindName` has an unknown outcome. Does nothing if the session has
-    /// its name by now, because clients may be using it.
-    Abandon,
-    /// Asks the owner whether the session has this name, when the store cannot be relied on. The
+    /// Asks the owner whether the session has this name, when the store is unavailable. The
     /// response has the binding if it does and the owner holds a lease.
     ConfirmName(SessionName),
     /// Requests the [`JoinedSession`] with which an agent's join is answered. Unlike the status, it
@@ -192,8 +186,7 @@ pub enum Response {
     Deleted,
     /// Answers `PersistCursor`.
     Cursor(FeedPosition),
-    /// Answers `BindName`, and
-    /// `ConfirmName`, with `None` if the name is not confirmed.
+    /// Answers `ConfirmName`, with `None` if the name is not confirmed.
     Binding(Option<Binding>),
     Joined(Box<JoinedSession>),
     /// Confirms that the responding node has this session.
@@ -261,8 +254,8 @@ impl SessionRequest {
             Self::Certificate(_) => "certificate",
             Self::Picture => "picture",
             Self::Export => "export",
-            Self::Delete | Self::Abandon => "delete",
-            Self::BindName | Self::ConfirmName(_) => "name",
+            Self::Delete => "delete",
+            Self::ConfirmName(_) => "name",
         }
     }
 
@@ -270,7 +263,7 @@ impl SessionRequest {
     pub fn required_permission(&self) -> Permission {
         match self {
             Self::Update(_) | Self::DescribeToAgent => Permission::Change,
-            Self::Export | Self::Delete | Self::BindName | Self::Abandon => Permission::Solve,
+            Self::Export | Self::Delete => Permission::Solve,
             Self::Query(_)
             | Self::CatchUp
             | Self::PersistCursor { .. }
@@ -294,8 +287,6 @@ impl SessionRequest {
             | Self::PersistCursor { .. }
             | Self::Update(_)
             | Self::Delete
-            | Self::BindName
-            | Self::Abandon
             | Self::DescribeToAgent
             | Self::ConfirmName(_) => false,
         }
@@ -308,8 +299,6 @@ impl SessionRequest {
             | Self::CatchUp
             | Self::PersistCursor { .. }
             | Self::Delete
-            | Self::BindName
-            | Self::Abandon
             | Self::DescribeToAgent
             | Self::ConfirmName(_) => true,
             Self::Certificate(request) => !request.include_solution,

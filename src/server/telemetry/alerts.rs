@@ -117,7 +117,7 @@ impl Alerts {
             | Event::ReplicaMismatch { .. } => raise(CORRUPTION),
             Event::RestoreFailed { .. } => raise(RESTORE_FAILED),
             Event::StoreErased => raise(STORE_ERASED),
-            Event::SessionLost { .. } | Event::NameLost { .. } => raise(SESSION_LOST),
+            Event::SessionLost { .. } => raise(SESSION_LOST),
             Event::SlowIteration { .. } => raise(SLOW_ITERATION),
             Event::StoreFailing { .. } => raise(STORE_FAILING),
             Event::StoreRecovered => resolve(STORE_FAILING),

@@ -2,7 +2,6 @@
 
 use tracing::Level;
 use weir_policy::correction::DriftKind;
-use weir_policy::names::displaced_name;
 use weir_protocol::problem::ProblemKind;
 use weir_protocol::stream::frame::EndReason;
 use weir_runtime::event::{Event, LeaveReason, RemovalReason, ServedRequest};
@@ -26,7 +25,8 @@ pub(crate) fn classify(event: &Event) -> Option<(Level, &'static str)> {
         Event::StoreErased => (Level::ERROR, "store_erased"),
         Event::LeaseRegained => (Level::INFO, "lease_regained"),
         Event::SessionLost { .. } => (Level::ERROR, "session_lost"),
-        Event::NameLost { .. } => (Level::ERROR, "name_lost"),
+        Event::CopySaved { .. } => (Level::WARN, "copy_saved"),
+        Event::CopyFailed { .. } => (Level::ERROR, "copy_failed"),
         Event::MessageDenied(..) => (Level::WARN, "request_denied"),
 
         Event::SubscriberLeft { cause: LeaveReason::Stalled, .. } => {
@@ -165,18 +165,11 @@ pub(crate) fn message(event: &Event) -> String {
         }
         Event::StoreErased => "the store has lost all of its data".to_owned(),
         Event::LeaseRegained => "the lease is valid again".to_owned(),
-        Event::SessionLost { discarded: Some(versions), .. } => format!(
-            "the store has another history of the session, so this node discards its durable \
-             versions after {}, up to {}",
-            versions.after.0, versions.last.0
-        ),
-        Event::SessionLost { discarded: None, .. } => {
-            "the store has lost a session that is not in memory, or its latest updates".to_owned()
+        Event::SessionLost { .. } => {
+            "the store has lost durable updates, so the session has ended".to_owned()
         }
-        Event::NameLost { session, name, holder } => format!(
-            "the name `{name}` belongs to session {holder}, so this session is now `{}`",
-            displaced_name(*session)
-        ),
+        Event::CopySaved { location, .. } => format!("the lost session is saved in {location}"),
+        Event::CopyFailed { error, .. } => format!("the lost session cannot be saved: {error}"),
         Event::MessageDenied(problem, _) => format!("message denied: {}", problem.title()),
         Event::RequestServed(request) => {
             let ServedRequest { method, route, status, problem, elapsed, .. } = &**request;
@@ -202,11 +195,15 @@ pub(crate) fn hint(event: &Event) -> Option<&'static str> {
         Event::StoreFailing { .. } | Event::DurabilityLost { .. } | Event::LeaseExpired => {
             "check that the disk or Redis of --store is reachable and has free space"
         }
-        Event::SessionLost { .. } => {
-            "have its client check or recreate it, and make Redis persist its data"
+        Event::SessionLost { .. } | Event::StoreErased => {
+            "restore the copies that `copy_saved` names, and other sessions from a backup"
         }
-        Event::NameLost { .. } => "export the session if its updates are needed, and delete it",
-        Event::StoreErased => "have clients check their sessions, and make Redis persist its data",
+        Event::CopySaved { .. } => {
+            "delete what remains of the session, and pass this file to `weir restore`"
+        }
+        Event::CopyFailed { .. } => {
+            "make the folder writable, and do not stop this node before `copy_saved`"
+        }
         Event::LedgerFailed { .. } => "check the disk that holds the validator's key",
         Event::ReplicaMismatch { .. }
         | Event::DriftDetected { kind: DriftKind::Corrupted | DriftKind::Untracked, .. } => {

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use weir_runtime::clock::Clock;
-use weir_store::Storage;
+use weir_store::SessionLog;
 use weir_store::feed_log::FeedLog;
 use weir_store::folder::FolderStorage;
 use weir_store::local_feeds::LocalFeeds;

@@ -12,7 +12,7 @@ use weir_runtime::timeline::Timeline;
 use weir_simulation::cluster::store::Store;
 use weir_simulation::scenario::StorePlan;
 use weir_simulation::scenario::duration::ScenarioDuration;
-use weir_store::Storage;
+use weir_store::SessionLog;
 use weir_store::feed_log::FeedError;
 
 use crate::support::storage::feeds::{NO_LIMIT, check_feed_contract, entry, feed};
@@ -49,7 +49,7 @@ impl ReplicatedStore for Simulated {
         Self { store, clock, runtime: timeline.runtime().unwrap() }
     }
 
-    fn open(&mut self, node: u16) -> Box<dyn Storage> {
+    fn open(&mut self, node: u16) -> Box<dyn SessionLog> {
         Box::new(self.store.mount(NodeId(node)))
     }
 

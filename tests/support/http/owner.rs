@@ -14,7 +14,7 @@ use rustix::process::Signal;
 use serde_json::Value;
 use weir_policy::ids::PublicKey;
 use weir_runtime::config::NodeConfig;
-use weir_store::Storage;
+use weir_store::SessionLog;
 use weir_store::redis::{NodeIdentity, RedisStorage};
 
 use crate::support::http::process::Process;
@@ -102,7 +102,7 @@ impl Owner {
         address: SocketAddr,
         is_encrypted: bool,
         key: PublicKey,
-    ) -> Box<dyn Storage> {
+    ) -> Box<dyn SessionLog> {
         let identity = NodeIdentity {
             name: "front".into(),
             address,

@@ -10,7 +10,7 @@ use weir_http::server::{HttpConfig, bind, serve_on_socket};
 use weir_node::{Node, NodeParts};
 use weir_runtime::config::NodeConfig;
 use weir_runtime::links::tls::TlsLinks;
-use weir_store::Storage;
+use weir_store::SessionLog;
 
 use crate::support::http::owner::{Owner, is_relayed};
 use crate::support::system::TestSystem;
@@ -46,7 +46,7 @@ impl TestServer {
     /// Works like [`with_config`](Self::with_config). In relayed mode, `storage` is not used.
     #[allow(clippy::disallowed_methods, reason = "the test server needs its own thread")]
     pub(crate) fn with_storage(
-        storage: Option<Box<dyn Storage>>,
+        storage: Option<Box<dyn SessionLog>>,
         configure: impl FnOnce(&mut HttpConfig, &mut NodeConfig),
     ) -> Self {
         let mut http = HttpConfig::new("127.0.0.1:0".parse().unwrap(), 2);

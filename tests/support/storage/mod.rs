@@ -1,4 +1,4 @@
-//! The contract of every `Storage` backend.
+//! The contract of every `SessionLog` backend.
 
 pub(crate) mod feeds;
 pub(crate) mod holds;
@@ -11,11 +11,11 @@ use weir_policy::access::Tenant;
 use weir_policy::ids::{PublicKey, SessionId, SystemVersion};
 use weir_policy::roster::{Roster, RosterChange};
 use weir_store::folder::FolderStorage;
-use weir_store::{AcquireOutcome, Storage, StorageError, StorageWrite, StoredSession};
+use weir_store::{AcquireOutcome, SessionLog, StorageError, StorageWrite, StoredSession};
 
 pub(crate) const HOUR: Duration = Duration::from_secs(3_600);
 
-// The values of `allow_takeover` in `Storage::acquire`.
+// The values of `allow_takeover` in `SessionLog::acquire`.
 pub(crate) const ALLOW_TAKEOVER: bool = true;
 pub(crate) const NO_TAKEOVER: bool = false;
 
@@ -38,13 +38,16 @@ pub(crate) fn update_write(session: SessionId, number: u64) -> StorageWrite {
 }
 
 /// Commits `write` and returns the error for its session, if any.
-pub(crate) fn write_error(storage: &mut dyn Storage, write: StorageWrite) -> Option<StorageError> {
+pub(crate) fn write_error(
+    storage: &mut dyn SessionLog,
+    write: StorageWrite,
+) -> Option<StorageError> {
     let session = write.session();
     let mut failures = storage.commit(&[write]).err()?;
     Some(failures.remove(&session).unwrap())
 }
 
-fn check_rosters(mut open: impl FnMut() -> Box<dyn Storage>) {
+fn check_rosters(mut open: impl FnMut() -> Box<dyn SessionLog>) {
     let mut roster = |tenant, change| open().roster(&Tenant::new(tenant), change).unwrap();
     let add = |name: &str, key| Some(RosterChange::Add(name.into(), PublicKey([key; 32])));
     let only = |name: &str, key| Roster([(name.into(), PublicKey([key; 32]))].into());
@@ -56,8 +59,8 @@ fn check_rosters(mut open: impl FnMut() -> Box<dyn Storage>) {
     assert_eq!(roster("../grid", None), only("b", 3));
 }
 
-/// Checks the `Storage` contract. Every call to `open` must reopen the same store.
-pub(crate) fn check_contract(chunk_bytes: usize, mut open: impl FnMut() -> Box<dyn Storage>) {
+/// Checks the `SessionLog` contract. Every call to `open` must reopen the same store.
+pub(crate) fn check_contract(chunk_bytes: usize, mut open: impl FnMut() -> Box<dyn SessionLog>) {
     check_rosters(&mut open);
 
     let [first, second] = [1, 2].map(SessionId::from_random_bits);
@@ -91,6 +94,7 @@ pub(crate) fn check_contract(chunk_bytes: usize, mut open: impl FnMut() -> Box<d
         checkpoint: vec![5; 4],
         updates: vec![],
         is_truncated: false,
+        is_behind: false,
         is_takeover: false,
         previous_owner: None,
     };

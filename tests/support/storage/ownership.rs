@@ -11,7 +11,7 @@ use weir_policy::ids::{SessionId, SessionName, SystemVersion};
 use weir_policy::names::{Binding, NameChange, NameKey};
 use weir_policy::ownership::Ownership;
 use weir_store::{
-    AcquireOutcome, Contact, Deletion, LeaseStore, Storage, StorageError, StorageWrite,
+    AcquireOutcome, Contact, Deletion, LeaseStore, SessionLog, StorageError, StorageWrite,
     StoredSession,
 };
 
@@ -22,7 +22,7 @@ pub(crate) trait ReplicatedStore {
     /// Starts a store whose writes wait for so many `replicas`.
     fn start(replicas: u8) -> Self;
     /// Connects a new process of `node`.
-    fn open(&mut self, node: u16) -> Box<dyn Storage>;
+    fn open(&mut self, node: u16) -> Box<dyn SessionLog>;
     /// Lets the replica catch up, and then makes it miss all further writes.
     fn stall_replica(&mut self);
     /// Ends the stall, and waits until the replica is connected.
@@ -69,7 +69,7 @@ pub(crate) use ownership_tests;
 
 /// A process with a lease.
 struct Member {
-    storage: Box<dyn Storage>,
+    storage: Box<dyn SessionLog>,
     leases: Box<dyn LeaseStore>,
     contact: Contact,
 }
@@ -116,7 +116,7 @@ impl Member {
 }
 
 impl Deref for Member {
-    type Target = dyn Storage;
+    type Target = dyn SessionLog;
 
     fn deref(&self) -> &Self::Target {
         &*self.storage

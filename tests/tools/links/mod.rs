@@ -14,7 +14,7 @@ use weir_runtime::links::tls::TlsLinks;
 use weir_runtime::links::{ByteStream, Links};
 use weir_session::error::NodeError;
 use weir_session::query::{GetStatus, Query, QueryResult, ReadSolution, Unknowns};
-use weir_store::Storage;
+use weir_store::SessionLog;
 use weir_store::redis::{NodeIdentity, RedisStorage};
 use weir_swarm::chunk::{ChunkKind, ChunkReader, MAX_CHUNK_BYTES, MAX_MESSAGE_BYTES, write_chunk};
 use weir_swarm::message::{

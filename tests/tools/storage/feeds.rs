@@ -2,7 +2,7 @@
 
 use weir_policy::ids::FeedPosition;
 use weir_runtime::clock::Clock;
-use weir_store::Storage;
+use weir_store::SessionLog;
 use weir_store::feed_log::{AppendOutcome, FeedError, Hold};
 
 use crate::storage::open_storage;

@@ -14,7 +14,7 @@ use weir_policy::names::{Binding, NameChange, NameKey, NameTable};
 use weir_policy::ownership::Ownership;
 use weir_runtime::clock::Clock;
 use weir_store::redis::{NodeIdentity, RedisStorage};
-use weir_store::{AcquireOutcome, Storage, StorageError, StorageWrite};
+use weir_store::{AcquireOutcome, SessionLog, StorageError, StorageWrite};
 
 use crate::http::swarm::proxy::{PartitionMode, Proxy};
 use crate::support::TestRng;

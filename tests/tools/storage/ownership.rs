@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use weir_store::Storage;
+use weir_store::SessionLog;
 use weir_store::redis::{NodeIdentity, RedisStorage};
 
 use super::identity;
@@ -29,7 +29,7 @@ impl ReplicatedStore for Replicated {
         Self { primary, replica, replicas, url, processes: 0 }
     }
 
-    fn open(&mut self, node: u16) -> Box<dyn Storage> {
+    fn open(&mut self, node: u16) -> Box<dyn SessionLog> {
         self.processes += 1;
         let identity = NodeIdentity { lease: LEASE, ..identity(node, self.processes) };
         Box::new(RedisStorage::open(&self.url, HOUR, identity).unwrap())

@@ -35,7 +35,7 @@ pub(crate) struct FailoverSupervisor {
     pub orphans: Recipient<ListOrphans>,
     pub take_over: TakeOverFn,
     /// The sessions that have found an owner since the last pause. The store can list one again, if
-    /// it has lost the takeover, and that must not start another scan at once.
+    /// the takeover is not complete yet, and that must not start another scan at once.
     pub resolved: BTreeSet<SessionId>,
 }
 

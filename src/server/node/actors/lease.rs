@@ -11,10 +11,9 @@ use weir_policy::ownership::renewal_interval;
 use weir_runtime::environment::Environment;
 use weir_runtime::measurement::{Measurement, StoreOperation};
 use weir_runtime::moment::Moment;
-use weir_runtime::seeded_bug::SeededBug;
 use weir_runtime::traced_message::{Label, Role};
 use weir_session::timer::run_later;
-use weir_store::{Contact, LeaseStore, StorageError};
+use weir_store::{Contact, LeaseStore};
 
 use crate::messages::{CheckStore, RefreshPeers, RevokeLease};
 use crate::store_health::StoreHealth;
@@ -63,22 +62,7 @@ impl Lease {
         let connection = &mut *self.connection();
         let Some(store) = &mut connection.store else { return false };
         let sent = clock.now();
-        if self.is_repair_overdue() {
-            let reason = "the lease is not renewed until this node has repaired the store";
-            self.health
-                .update(recorder, |failures| failures.renewal = Some(StorageError::new(reason)));
-            return false;
-        }
-
-        let now = sent.since(Moment::default());
-        let mut renewal = store.renew(self.health.with_lease(|state| state.repair_status(now)));
-        if let Ok(renewal) = &mut renewal
-            && self.environment.has_seeded_bug(SeededBug::IgnoresUnrepairedPeers)
-        {
-            for peer in &mut renewal.peers {
-                peer.repair = None;
-            }
-        }
+        let renewal = store.renew();
 
         let received = clock.now();
         let has_failed = renewal.is_err();
@@ -94,11 +78,6 @@ impl Lease {
         !has_failed
     }
 
-    fn is_repair_overdue(&self) -> bool {
-        let now = self.environment.clock.now().since(Moment::default());
-        self.health.with_lease(|state| state.is_repair_overdue(now)) == Some(true)
-    }
-
     /// Ends the lease for good, so that other nodes can take over without waiting for its expiry.
     pub(crate) fn release(&self) {
         let contact = self.health.membership().and_then(|membership| membership.own.contact());
@@ -112,7 +91,7 @@ impl Lease {
         }
     }
 
-    pub(crate) fn is_released(&self) -> bool {
+    fn is_released(&self) -> bool {
         self.connection().store.is_none()
     }
 
@@ -138,7 +117,7 @@ impl LeaseRenewer {
     /// Renews the lease, and returns the time until the next renewal is due.
     fn renew(&self) -> Duration {
         let Some(store) = self.store.upgrade() else { return self.interval() };
-        if self.lease.renew() || self.lease.is_repair_overdue() {
+        if self.lease.renew() {
             store.do_send(CheckStore);
             self.interval()
         } else {

@@ -10,13 +10,13 @@ use weir_runtime::measurement::Measurement;
 use weir_session::error::NodeError;
 use weir_session::messages::ImportedState;
 use weir_solver::Solver;
-use weir_store::StorageError;
 use weir_store::feed_log::FollowerId;
 use weir_stream::frame_channel::{ClientSocket, FrameReceiver, FrameSender, frame_channel};
 use weir_swarm::message::Subscription;
 
 use crate::Node;
 use crate::messages::{ConfirmStored, Demand, OpenSession};
+use crate::name_registry::NameState;
 use crate::store_handle::StoreHandle;
 
 /// A request to open a session: the solver with its system `A x = b`, the stream options, warnings
@@ -38,7 +38,7 @@ pub struct OpenedSession {
 }
 
 impl Node {
-    /// Opens a session without binding its name.
+    /// Opens a session. Fails with `NameError::Taken` if any other one has its name.
     pub(crate) async fn open_new(
         &self,
         request: NewSession,
@@ -111,12 +111,16 @@ impl Node {
         let follower = FollowerId { session, name: name.unwrap_or_else(|| session.into()) };
         let persisted = async {
             self.hold_feeds(follower, &cursors).await?;
+            self.bind_new(session).await?;
             self.persist_new(store, session).await
         };
-        match Box::pin(persisted).await {
-            Ok(()) => Ok(OpenedSession { session, frames }),
-            Err(error) => Err(Box::pin(self.undo_creation(store, session, error)).await),
+        if let Err(error) = Box::pin(persisted).await {
+            let error = Box::pin(self.undo_creation(store, session, error)).await;
+            self.inner.names.finish_creation(session, NameState::Unconfirmed);
+            return Err(error);
         }
+        self.inner.names.finish_creation(session, NameState::Bound);
+        Ok(OpenedSession { session, frames })
     }
 
     /// Counts a rejected session, on the node that its client is connected to.
@@ -139,9 +143,9 @@ impl Node {
         let _ = self.status_local(session).await;
 
         match store.address.send(ConfirmStored(session)).await? {
-            // A session that has already ended or moved reports that itself.
-            Ok(()) | Err(StorageError::Fenced) => Ok(()),
-            Err(error) => Err(error.into()),
+            // Another node has taken the session over, or has freed its name before it was stored.
+            Err(error) if error.ends_ownership() => Err(NodeError::CreationInDoubt),
+            stored => Ok(stored?),
         }
     }
 

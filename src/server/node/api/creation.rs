@@ -1,21 +1,20 @@
 //! Idempotent creation of named and persistent sessions.
 //!
-//! The session is opened first, and its name is bound afterward. A bound name whose session cannot
-//! be found is therefore free, and never one that is still being created. If two nodes race, the
-//! one that fails to bind the name deletes its session, which no client has seen. If the outcome of the
-//! binding is unknown, a retry may have joined the session, so its owner decides.
+//! A node opens the session, binds its name, and only then stores it (see `policy::names`). If two nodes
+//! race, the one that fails to bind the name deletes its session, which no client has seen, and its request
+//! joins the other one. Requests that find a session while it is being created wait for the outcome.
 
 use tokio::sync::Mutex;
 use weir_policy::access::Permission;
 use weir_policy::ids::{SessionId, SessionName};
-use weir_policy::names::{Binding, NameChange, NameError, NameKey};
+use weir_policy::names::{NameChange, NameError, NameKey};
 use weir_protocol::storage::record::request_digest;
 use weir_protocol::stream::frame::EndReason;
 use weir_session::error::NodeError;
 use weir_session::messages::ImportedState;
-use weir_swarm::message::SessionRequest;
+use weir_store::StorageError;
 
-use crate::api::names::lost_meanwhile;
+use crate::restore::POLL_INTERVAL;
 use crate::{NewSession, Node, OpenedSession};
 
 /// Number of named sessions that a node can create concurrently.
@@ -98,7 +97,9 @@ impl Node {
         let stream = request.stream.clone();
         let socket = request.subscriber.clone();
         let request_digest = stream.request_digest;
-        let key_for = |name: SessionName| NameKey { tenant: self.caller.tenant.clone(), name };
+        let key = stream
+            .name
+            .map(|name: SessionName| NameKey { tenant: self.caller.tenant.clone(), name });
         let join = async |session| -> Result<_, NodeError> {
             let frames = match &socket {
                 Some(socket) => Some(self.subscribe(session, stream.follow(), None, socket).await?),
@@ -107,63 +108,47 @@ impl Node {
             Ok((OpenedSession { session, frames }, Creation::Existing))
         };
 
-        let mut _guard = None;
-        if let Some(key) = stream.name.map(key_for) {
-            _guard = Some(self.inner.creation_locks.for_key(&key).lock().await);
-            if let Some(bound) = self.find_binding(&key).await?
-                && let Some(session) = self.reuse_or_release(&key, bound, request_digest).await?
-            {
-                match Box::pin(join(session)).await {
-                    // An evicted session has a status even if it can no longer be restored.
-                    Err(error) if error.is_gone() => {}
-                    joined => return joined,
-                }
+        let Some(key) = key else {
+            return Ok((self.open_new(request, imported).await?, Creation::New));
+        };
+        let _guard = self.inner.creation_locks.for_key(&key).lock().await;
+        if let Some(session) = self.reuse_or_release(&key, request_digest).await? {
+            match Box::pin(join(session)).await {
+                // An evicted session has a status even if it can no longer be restored.
+                Err(error) if error.is_gone() => {}
+                joined => return joined,
             }
         }
 
-        let opened = self.open_new(request, imported).await?;
-        let session = opened.session;
-        let key = key_for(stream.name.unwrap_or_else(|| session.into()));
-        let bound = self.bind(&key, session, request_digest).await;
-        if bound == Ok(session) {
-            return Ok((opened, Creation::New));
+        match self.open_new(request, imported).await {
+            Err(NodeError::Name(NameError::Taken(_))) => {}
+            opened => return Ok((opened?, Creation::New)),
         }
-
-        drop(opened);
-        let (bound, cleanup) = match bound {
-            Ok(_) | Err(NodeError::Name(_)) => (bound, SessionRequest::Delete),
-            Err(_) => (Err(NodeError::CreationInDoubt), SessionRequest::Abandon),
-        };
-        // If the store is unavailable, its actor retries the deletion.
-        let _ = self.request(session, cleanup).await;
 
         // The request is used up, so the client must repeat it if the other session is gone too.
-        let joined = Box::pin(async { join(bound?).await }).await;
-        joined.map_err(|error| if error.is_gone() { lost_meanwhile() } else { error })
+        let ended = || StorageError::new("another session of that name has just ended").into();
+        let session = self.reuse_or_release(&key, request_digest).await?.ok_or_else(ended)?;
+        Box::pin(join(session)).await.map_err(|error| if error.is_gone() { ended() } else { error })
     }
 
-    /// Binds a name. Returns the session that then has it, which is another one if an equal request
-    /// came first.
-    async fn bind(
-        &self,
-        key: &NameKey,
-        session: SessionId,
-        request_digest: u128,
-    ) -> Result<SessionId, NodeError> {
-        loop {
-            // A query would fail if this node has begun to drain, and leave the session unbound.
-            let bound = if self.inner.names.is_owned(session) {
-                self.bind_local(session).await?
-            } else {
-                let bound = Box::pin(self.query_binding(session, SessionRequest::BindName)).await?;
-                bound.ok_or(NodeError::RelayFailed)?
-            };
-            if bound.session == session {
-                return Ok(session);
-            }
-            if let Some(other) = self.reuse_or_release(key, bound, request_digest).await? {
-                return Ok(other);
-            }
+    /// Binds the name of a new session of this node, if it needs one.
+    ///
+    /// # Errors
+    /// [`NameError::Taken`] if another session has it, or [`NodeError::Store`].
+    pub(crate) async fn bind_new(&self, session: SessionId) -> Result<(), NodeError> {
+        let names = &self.inner.names;
+        let Some(name) = names.owned(session) else { return Ok(()) };
+        match names.apply(&name.key, Some(NameChange::Bind(name.binding))).await? {
+            Some(bound) if bound.session != session => Err(NameError::Taken(name.key.name).into()),
+            // Without a binding, the session has already been removed.
+            Some(_) | None => Ok(()),
+        }
+    }
+
+    /// Waits while this node is creating `session`. Its name is visible before it is stored.
+    pub(crate) async fn await_creation(&self, session: SessionId) {
+        while self.inner.names.is_new(session) {
+            self.inner.environment.clock.sleep(POLL_INTERVAL).await;
         }
     }
 
@@ -172,12 +157,11 @@ impl Node {
     async fn reuse_or_release(
         &self,
         key: &NameKey,
-        bound: Binding,
         request_digest: u128,
     ) -> Result<Option<SessionId>, NodeError> {
+        let Some(bound) = self.find_binding(key).await? else { return Ok(None) };
         let removed = match self.status(bound.session).await.map(|status| status.end_reason) {
             Ok(None | Some(EndReason::Converged)) if bound.request_digest == request_digest => {
-                self.require_token(bound).await?;
                 return Ok(Some(bound.session));
             }
             Ok(None | Some(EndReason::Converged)) => return Err(NameError::Taken(key.name).into()),

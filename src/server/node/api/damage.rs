@@ -67,8 +67,8 @@ impl Node {
                 Some(key) if key.name == session.into() => {}
                 Some(key) => {
                     let name = Some(key.name);
-                    let mut stream = StreamOptions { name, ..StreamOptions::default() };
-                    self.restore_name(session, &key.tenant, &mut stream).await;
+                    let stream = StreamOptions { name, ..StreamOptions::default() };
+                    self.restore_name(session, &key.tenant, &stream).await;
                 }
                 None => {
                     lock(&store.unreadable.unidentified).insert(session);

@@ -43,8 +43,6 @@ impl WaitQueue {
             | SessionRequest::PersistCursor { .. }
             | SessionRequest::Residuals
             | SessionRequest::Update(_)
-            | SessionRequest::BindName
-            | SessionRequest::Abandon
             | SessionRequest::DescribeToAgent
             | SessionRequest::ConfirmName(_)
             | SessionRequest::Delete => return None,

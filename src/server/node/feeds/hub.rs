@@ -19,7 +19,7 @@ use weir_runtime::tasks::race;
 use weir_runtime::watched::Watched;
 use weir_session::messages::FeedStep;
 use weir_session::solve::SourcedUpdate;
-use weir_store::Storage;
+use weir_store::SessionLog;
 use weir_store::feed_log::{
     AppendOutcome, AppendResult, Entry, FeedError, FeedId, FeedLog, Hold, MAX_FEED_BYTES, NewEntry,
     Page,
@@ -106,10 +106,12 @@ pub(crate) struct Tail {
 }
 
 impl FeedHub {
-    /// Creates a hub that persists feeds in `storage`, or holds them in memory if there is none.
+    /// Creates a hub that persists feeds in `storage`, or holds them in memory if there is none. A
+    /// shared storage has a `lease`.
     pub(crate) fn new(
         environment: Environment,
-        storage: Option<&dyn Storage>,
+        storage: Option<&dyn SessionLog>,
+        lease: Option<Duration>,
         max_session_duration: Duration,
     ) -> Self {
         let clock = &environment.clock;
@@ -119,7 +121,7 @@ impl FeedHub {
             None => Box::new(LocalFeeds::in_memory(clock.clone(), time_to_live)),
         };
         let log = Log { entries, key_rng: environment.entropy.stream("names in feeds") };
-        let is_shared = storage.and_then(Storage::lease).is_some();
+        let is_shared = lease.is_some();
         let interval = if is_shared { POLL_INTERVAL } else { SLOW_INTERVAL };
         Self {
             environment,

@@ -21,7 +21,7 @@ use weir_swarm::connection::LinkError;
 use weir_swarm::message::{Operation, Reply, Request, Response, SessionRequest};
 use weir_swarm::responder::{CloseReason, Responder, serve_calls};
 
-use crate::messages::{GetCapacity, GetEvictedStatus, OfferSession, RefreshPeers};
+use crate::messages::{GetCapacity, GetEvictedStatus, RefreshPeers};
 use crate::relay::Relay;
 use crate::relay::streams::FrameSource;
 use crate::{Node, OpenedSession};
@@ -147,7 +147,6 @@ impl Node {
                 Ok(Response::Session(session))
             }
             Operation::TakeOver(session) => {
-                relay.store.address.do_send(OfferSession(session));
                 self.find_or_restore(session).await.map(|_| Response::Session(session))
             }
             Operation::Find(session) => {

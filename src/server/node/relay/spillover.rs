@@ -146,6 +146,7 @@ impl Node {
                 ) => {
                     return Err(NodeError::CreationInDoubt);
                 }
+                Err(RelayError::Remote(_, taken @ NodeError::Name(_))) => return Err(taken),
                 Err(RelayError::Remote(_, quota)) if quota.is_quota() => rejection = quota,
                 Err(RelayError::Remote(
                     _,
@@ -169,7 +170,10 @@ impl Node {
         let decode = move || prepare(&record, warnings, is_import);
         let prepared = self.inner.environment.spawn_blocking(decode).await;
         let (request, imported) = prepared.ok().flatten().ok_or(NodeError::RelayFailed)?;
-        self.admit(request, imported).await
+        // As a task, it also completes if the peer disconnects, and leaves no session half created.
+        let node = self.clone();
+        let task = actix_rt::spawn(async move { node.admit(request, imported).await });
+        task.await.map_err(|_| NodeError::CreationInDoubt)?
     }
 
     /// Hands an acquired session that does not fit here to a peer with capacity. Returns

@@ -117,9 +117,9 @@ impl State {
         matches!(self.lifecycle, Lifecycle::Ended { .. })
     }
 
-    /// Returns whether the session ended on this node because it was evicted or taken over.
+    /// Returns whether the session ended on this node because it was evicted, taken over or lost.
     pub(super) fn is_evicted(&self) -> bool {
         let Lifecycle::Ended { reason, .. } = &self.lifecycle else { return false };
-        matches!(reason, EndReason::Evicted | EndReason::Moved)
+        matches!(reason, EndReason::Evicted | EndReason::Moved | EndReason::Lost)
     }
 }

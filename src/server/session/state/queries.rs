@@ -144,7 +144,12 @@ impl State {
                     self.request_quantum();
                 }
             }
-            Ok(_) | Err(_) => {
+            result => {
+                if let Ok((mut solve, _)) = result
+                    && matches!(self.lifecycle, Lifecycle::Ended { reason: EndReason::Lost, .. })
+                {
+                    self.persist_checkpoint(solve.checkpoint());
+                }
                 self.queries.reject_all(&error, &mut self.effects);
                 self.set_ended_solve(EndedSolve::Dropped);
                 self.report_freed_memory();
@@ -198,9 +203,10 @@ impl State {
             (_, lifecycle) => match lifecycle {
                 Lifecycle::Local(_) | Lifecycle::OnWorker(_) | Lifecycle::Lost => None,
                 Lifecycle::Ended { .. } if self.can_verify() => None,
-                Lifecycle::Ended { reason: EndReason::Evicted | EndReason::Moved, .. } => {
-                    Some(NodeError::Evicted)
-                }
+                Lifecycle::Ended {
+                    reason: EndReason::Evicted | EndReason::Moved | EndReason::Lost,
+                    ..
+                } => Some(NodeError::Evicted),
                 Lifecycle::Ending(_) | Lifecycle::Ended { .. } => Some(NodeError::Ended),
             },
         };

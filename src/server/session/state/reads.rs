@@ -263,9 +263,10 @@ impl State {
             | Lifecycle::OnWorker(_)
             | Lifecycle::Ending(_)
             | Lifecycle::Lost => (SessionState::Running, None),
-            Lifecycle::Ended { reason: EndReason::Evicted | EndReason::Moved, .. } => {
-                (SessionState::Evicted, None)
-            }
+            Lifecycle::Ended {
+                reason: EndReason::Evicted | EndReason::Moved | EndReason::Lost,
+                ..
+            } => (SessionState::Evicted, None),
             Lifecycle::Ended { reason, .. } => (SessionState::Ended, Some(*reason)),
         }
     }

@@ -184,8 +184,10 @@ impl State {
         // A session that will resume sends no final signal, which could report it as unsolved
         // mid-stream. After an eviction, the persisted close marker also requires `end` to be the
         // next frame.
-        let will_resume =
-            matches!(reason, EndReason::Evicted | EndReason::Moved | EndReason::Draining);
+        let will_resume = matches!(
+            reason,
+            EndReason::Evicted | EndReason::Moved | EndReason::Lost | EndReason::Draining
+        );
         // A deleted session has no final state either.
         let is_deleted = reason == EndReason::Deleted;
         !(self.stream.live && (will_resume || is_deleted))
@@ -256,7 +258,7 @@ impl State {
         let memory_bytes = self.memory.bytes();
         let is_released = !is_on_worker && !self.setup.is_running();
         let evicted = (reason == EndReason::Evicted).then(|| Box::new(self.evicted_session()));
-        let has_moved = reason == EndReason::Moved;
+        let has_moved = matches!(reason, EndReason::Moved | EndReason::Lost);
         let ended = SessionEnded { session, memory_bytes, is_released, evicted, has_moved };
         self.effects.push(Effect::Ended(ended));
         self.notify_stop_waiters();
@@ -267,7 +269,7 @@ impl State {
         match reason {
             EndReason::Draining if self.log.survives_restart() => NodeError::Draining,
             // The caller retries at the new owner.
-            EndReason::Moved => NodeError::Evicted,
+            EndReason::Moved | EndReason::Lost => NodeError::Evicted,
             _ => NodeError::Ended,
         }
     }
@@ -290,7 +292,8 @@ impl State {
             | EndReason::Deleted
             | EndReason::Corrupted
             | EndReason::Evicted
-            | EndReason::Moved => None,
+            | EndReason::Moved
+            | EndReason::Lost => None,
             _ => self.current_state(),
         }
     }

@@ -186,6 +186,7 @@ impl TestSession {
                     checkpoint,
                     updates,
                     is_truncated: false,
+                    is_behind: false,
                     is_takeover: false,
                     previous_owner: None,
                 });

@@ -56,9 +56,10 @@ impl State {
             return Some(NodeError::NotLive);
         }
         match &self.lifecycle {
-            Lifecycle::Ended { reason: EndReason::Evicted | EndReason::Moved, .. } => {
-                Some(NodeError::Evicted)
-            }
+            Lifecycle::Ended {
+                reason: EndReason::Evicted | EndReason::Moved | EndReason::Lost,
+                ..
+            } => Some(NodeError::Evicted),
             Lifecycle::Ended { reason: EndReason::Draining, .. }
             | Lifecycle::Ending(EndReason::Draining)
                 if self.log.survives_restart() =>
@@ -130,7 +131,7 @@ impl State {
     }
 
     /// Writes a checkpoint before a persisted session leaves memory, if it holds the solve. The store
-    /// may have missed, lost or damaged records, even without that being detected.
+    /// may have missed records, or damaged some without that being detected.
     pub(super) fn persist_final_checkpoint(&mut self) {
         if let Lifecycle::Local(solve) = &mut self.lifecycle
             && self.log.durability().is_some()
@@ -156,8 +157,9 @@ impl State {
                 self.publish(vec![FrameBody::Durability(changed)]);
             }
             StoreEvent::Failed(error) => self.report_store_failure(&error),
-            StoreEvent::DataLost => self.request_quantum(),
+            StoreEvent::NeedsCheckpoint => self.request_quantum(),
             StoreEvent::Fenced => return self.on_fenced(),
+            StoreEvent::Lost => return self.on_lost(),
         }
         self.refresh_memory();
         self.resume_certification();
@@ -169,6 +171,14 @@ impl State {
     fn on_fenced(&mut self) {
         self.effects.insert(0, Effect::MarkDeparted);
         self.end(EndReason::Moved);
+    }
+
+    /// Ends the session because the store has lost some of it. The store actor saves the last checkpoint
+    /// outside the store. If the solve is on a worker, that checkpoint follows when it returns.
+    fn on_lost(&mut self) {
+        self.effects.insert(0, Effect::MarkDeparted);
+        self.persist_final_checkpoint();
+        self.end(EndReason::Lost);
     }
 
     fn report_store_failure(&mut self, error: &StorageError) {

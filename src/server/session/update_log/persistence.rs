@@ -90,10 +90,12 @@ pub(crate) enum StoreEvent {
     /// The store has recovered from a failure and has the entire session again.
     Recovered,
     Failed(StorageError),
-    /// The store has lost the session and needs a checkpoint immediately.
-    DataLost,
+    /// The store has missed a write, and can take a checkpoint immediately.
+    NeedsCheckpoint,
     /// Another node has taken over the session.
     Fenced,
+    /// The store has lost durable updates.
+    Lost,
 }
 
 /// When the sender of a batch can be answered.
@@ -309,9 +311,8 @@ impl UpdateLog {
         }
         match reason {
             EndReason::Draining => self.persist_close(marker, now, effects),
-            // Eviction has already written the close marker, and a moved session belongs to another
-            // node.
-            EndReason::Evicted | EndReason::Moved => {}
+            // Eviction has already written the close marker, and the others are no longer this node's.
+            EndReason::Evicted | EndReason::Moved | EndReason::Lost => {}
             _ => effects.push(Effect::DeleteStored),
         }
     }
@@ -355,9 +356,9 @@ impl UpdateLog {
                 self.reply_through(ticket, effects);
                 if had_failed { StoreEvent::Recovered } else { StoreEvent::None }
             }
-            Err(StorageError::Fenced) => {
+            Err(error) if error.ends_ownership() => {
                 self.fail_in_doubt(Duration::ZERO, now, effects);
-                StoreEvent::Fenced
+                if error == StorageError::Lost { StoreEvent::Lost } else { StoreEvent::Fenced }
             }
             Err(error) => self.on_persist_failed(error, is_current, now, effects),
         }
@@ -376,10 +377,10 @@ impl UpdateLog {
         if is_current {
             store.checkpoint_ticket = None;
         }
-        if error == StorageError::DataLost && store.checkpoint_ticket.is_none() {
+        if error == StorageError::NeedsCheckpoint && store.checkpoint_ticket.is_none() {
             // The store is reachable, so the checkpoint needs no delay.
             store.wants_checkpoint = true;
-            return StoreEvent::DataLost;
+            return StoreEvent::NeedsCheckpoint;
         }
         if !is_current {
             return StoreEvent::None;
@@ -402,9 +403,10 @@ impl UpdateLog {
             StorageError::Partitioned(_) => durability::RETRY_DELAY_WITH_WAITERS,
             StorageError::Failed(_) => durability::local_retry_backoff(store.failures),
             // Each attempt on a full store fills it for a moment.
-            StorageError::Full | StorageError::DataLost | StorageError::Fenced => {
-                durability::retry_backoff(store.failures)
-            }
+            StorageError::Full
+            | StorageError::NeedsCheckpoint
+            | StorageError::Fenced
+            | StorageError::Lost => durability::retry_backoff(store.failures),
         };
         FailureResponse { is_first, retry_after: (!was_scheduled).then_some(backoff) }
     }

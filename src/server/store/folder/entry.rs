@@ -122,7 +122,7 @@ impl<'r> Entry<'r> {
         let change = match *write {
             StorageWrite::Checkpoint { epoch, .. } => Change::Checkpoint { epoch },
             StorageWrite::Updates { number, .. } => Change::Updates { number },
-            StorageWrite::Delete(_) | StorageWrite::DeleteAgain { .. } => Change::Deletion,
+            StorageWrite::Delete(_) => Change::Deletion,
         };
         Self::new(write.session(), change, write.record())
     }
@@ -192,6 +192,7 @@ impl Replay {
             checkpoint: self.checkpoint,
             updates,
             is_truncated: false,
+            is_behind: false,
             is_takeover: false,
             previous_owner: None,
         }

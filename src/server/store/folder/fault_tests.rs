@@ -18,11 +18,11 @@ use weir_policy::ids::{SessionId, SystemVersion};
 use super::FolderStorage;
 use super::disk::{Disk, Step};
 use super::entry::Header;
-use crate::{Storage, StorageError, StorageWrite, StoredSession};
+use crate::{SessionLog, StorageError, StorageWrite, StoredSession};
 
 const SECTOR_BYTES: usize = 512;
 
-/// The argument `allow_takeover` of `Storage::acquire`, which a folder ignores.
+/// The argument `allow_takeover` of `SessionLog::acquire`, which a folder ignores.
 const NO_TAKEOVER: bool = false;
 
 /// The contents of each file of a folder.
@@ -68,7 +68,7 @@ fn apply(model: &mut Model, write: &StorageWrite) {
         StorageWrite::Updates { session, record, .. } => {
             model.get_mut(session).unwrap().records.push(record.clone());
         }
-        StorageWrite::Delete(session) | StorageWrite::DeleteAgain { session, .. } => {
+        StorageWrite::Delete(session) => {
             model.remove(session);
         }
     }

@@ -41,7 +41,7 @@ use crate::feed_log::FeedLog;
 use crate::layout::FOLDER_LAYOUTS;
 use crate::local_feeds::LocalFeeds;
 use crate::{
-    AcquireOutcome, SharedSecret, Storage, StorageError, StorageWrite, StoredSession,
+    AcquireOutcome, Cluster, SessionLog, SharedSecret, StorageError, StorageWrite, StoredSession,
     WriteFailures, fail_all,
 };
 use weir_runtime::clock::Clock;
@@ -168,11 +168,15 @@ impl FolderStorage {
     }
 }
 
-impl Storage for FolderStorage {
+impl SessionLog for FolderStorage {
     fn commit(&mut self, writes: &[StorageWrite]) -> Result<(), WriteFailures> {
         let sessions = self.ensure_open().map_err(|error| fail_all(writes, &error))?;
         let failures = sessions.commit(writes);
         if failures.is_empty() { Ok(()) } else { Err(failures) }
+    }
+
+    fn commit_latency(&self) -> Duration {
+        Duration::ZERO
     }
 
     fn describe_failure(&self, error: &StorageError) -> String {
@@ -253,6 +257,10 @@ impl Storage for FolderStorage {
             feeds.assume_empty();
         }
         Box::new(feeds)
+    }
+
+    fn cluster(&mut self) -> Option<&mut dyn Cluster> {
+        None
     }
 
     fn close(&mut self) {

@@ -5,7 +5,7 @@ use std::path::Path;
 use super::disk::Disk;
 use super::sessions::Sessions;
 use super::{AGENTS_PREFIX, FEEDS, FolderStorage};
-use crate::{Storage, StorageError};
+use crate::{SessionLog, StorageError};
 
 impl FolderStorage {
     /// Removes the store at `path` if it has no session, and has never had a feed or a registered

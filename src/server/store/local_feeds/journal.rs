@@ -1,4 +1,4 @@
-//! The journal that makes local feeds durable. It is a separate `Storage` that stores each feed like
+//! The journal that makes local feeds durable. It is a separate `SessionLog` that stores each feed like
 //! a session: a checkpoint followed by appended records.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -8,10 +8,10 @@ use weir_protocol::storage::record::{FeedBatch, RecordError};
 
 use super::feed::Feed;
 use crate::feed_log::{FeedError, FeedId, MAX_FEED_BYTES};
-use crate::{Storage, StorageError, StorageWrite, StoredSession};
+use crate::{SessionLog, StorageError, StorageWrite, StoredSession};
 
 pub(super) struct Journal {
-    storage: Box<dyn Storage>,
+    storage: Box<dyn SessionLog>,
     /// Bytes appended since the last checkpoint, by feed. The next write of any other feed must be a
     /// checkpoint. After a failed write, that one also erases whatever the failure has left.
     appended_bytes: BTreeMap<FeedId, usize>,
@@ -22,7 +22,7 @@ pub(super) struct Journal {
 }
 
 impl Journal {
-    pub(super) fn new(storage: Box<dyn Storage>) -> Self {
+    pub(super) fn new(storage: Box<dyn SessionLog>) -> Self {
         Self {
             storage,
             appended_bytes: BTreeMap::new(),

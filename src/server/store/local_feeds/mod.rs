@@ -14,7 +14,7 @@ use weir_policy::ids::FeedPosition;
 use weir_protocol::feeds::FeedSummary;
 use weir_protocol::storage::record::FeedBatch;
 
-use crate::Storage;
+use crate::SessionLog;
 use crate::feed_log::{
     AppendResult, FeedError, FeedId, FeedLog, FollowerId, Hold, MAX_FEED_BYTES, MAX_FEEDS,
     MAX_TOMBSTONES, NewEntry, Page,
@@ -42,7 +42,7 @@ impl LocalFeeds {
     pub(crate) fn journaled(
         clock: Clock,
         time_to_live: Duration,
-        journal: Box<dyn Storage>,
+        journal: Box<dyn SessionLog>,
     ) -> Self {
         let journal = Some(Journal::new(journal));
         Self { journal, is_loaded: false, ..Self::in_memory(clock, time_to_live) }

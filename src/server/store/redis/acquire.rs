@@ -1,25 +1,23 @@
-//! Takes ownership of a stored session.
+//! Takes ownership of a stored session, and gives it up.
 //!
 //! A node reads the session's state and all leases, and then starts the next epoch on the condition that
 //! the state has not changed. If another node was faster, it starts again.
 
-use weir_policy::history::History;
+use weir_policy::claim::Claim;
 use weir_policy::ids::SessionId;
 
-use super::connection::parse_reply;
+use super::RedisStorage;
 use super::leases::{NodeLease, Nodes};
 use super::listing::{register, unregister};
-use super::records::{self, Claim, StoredState};
-use super::{OwnedSession, RedisStorage};
-use crate::{AcquireOutcome, NodeAddress, Storage, StorageError, StoredSession};
+use super::records::{Outcome, SessionHash, state_command};
+use crate::{AcquireOutcome, NodeAddress, StorageError, StoredSession};
 
 /// Who may be running a stored session.
 pub(super) enum Holder {
-    /// The session is stored under this node's address, and no other node can have taken it over.
-    ThisNode,
-    /// No owner with a valid lease is known. Redis may have lost a takeover, so the session may be
-    /// running elsewhere even if it is stored as released, or under this node's address.
-    Unknown,
+    /// No other node: the session was released, or is stored under this node's address.
+    Unopposed,
+    /// The owner has no lease.
+    FailedNode,
     /// The owner has missed a renewal, so it is either down or about to renew.
     LateNode,
     /// The owner renews its lease.
@@ -35,118 +33,125 @@ impl RedisStorage {
         let connects_at_start = self.connection.connects;
 
         loop {
-            let commands = [StoredState::command(session), Nodes::read_command()];
-            let mut replies = self.connection.query_all(&commands)?;
-            let nodes = Nodes::parse(replies.remove(1))?;
-            let state = StoredState::parse(replies.remove(0))?;
+            let (found, nodes) = self.read_state_and_leases(session)?;
+            self.give_up_unless_owned(session, found.as_ref())?;
+            let Some(hash) = found.filter(|hash| !hash.state.is_deleted) else {
+                return Ok(AcquireOutcome::Missing);
+            };
 
             // The caller has not seen the leases of a primary that this call has moved to.
             let may_take_over = allow_takeover && connects_at_start == self.connection.connects;
-            if let Some(state) = &state {
-                match self.holder(session, state, &nodes) {
-                    Holder::OtherNode(address) => return Ok(AcquireOutcome::OwnedBy(address)),
-                    Holder::LateNode => return Ok(AcquireOutcome::RetryLater),
-                    Holder::Unknown if state.is_complete && !may_take_over => {
-                        return Ok(AcquireOutcome::RetryLater);
-                    }
-                    Holder::Unknown | Holder::ThisNode => {}
-                }
+            match self.holder(&hash, &nodes) {
+                Holder::OtherNode(address) => return Ok(AcquireOutcome::OwnedBy(address)),
+                Holder::LateNode => return Ok(AcquireOutcome::RetryLater),
+                Holder::FailedNode if !may_take_over => return Ok(AcquireOutcome::RetryLater),
+                Holder::FailedNode | Holder::Unopposed => {}
             }
-
-            let Some(state) = state.filter(|state| state.is_complete) else {
-                self.disown(&[session]);
-                return Ok(AcquireOutcome::Missing);
-            };
-            if let Some(stored) = self.start_epoch(session, &state, &nodes)? {
+            if let Some(stored) = self.start_epoch(session, &hash, &nodes)? {
                 return Ok(AcquireOutcome::Acquired(stored));
             }
         }
     }
 
-    /// Determines from its stored `state` and the leases who may be running `session`.
-    pub(super) fn holder(&self, session: SessionId, state: &StoredState, nodes: &Nodes) -> Holder {
-        let Some(owner) = state.owner else { return Holder::Unknown };
+    fn read_state_and_leases(
+        &mut self,
+        session: SessionId,
+    ) -> Result<(Option<SessionHash>, Nodes), StorageError> {
+        let commands = [state_command(session), Nodes::read_command()];
+        let mut replies = self.connection.query_all(&commands)?;
+        let nodes = Nodes::parse(replies.remove(1))?;
+        let mut found = SessionHash::parse(replies.remove(0))?;
 
-        if owner.address == self.identity.address {
-            let is_alone = nodes.leases.keys().all(|address| *address == owner.address);
-            let is_claimed =
-                self.owned.get(&session).is_some_and(|owned| owned.claim.epoch == state.epoch);
-            return if is_alone || is_claimed { Holder::ThisNode } else { Holder::Unknown };
+        // A former primary lacks the later sessions, and a deletion may not be replicated yet.
+        if found.as_ref().is_none_or(|hash| hash.state.is_deleted) {
+            found = SessionHash::parse(self.connection.write(&state_command(session)))?;
         }
+        Ok((found, nodes))
+    }
+
+    /// Ends the claim to an evicted session, if there is one and `found` contradicts it.
+    ///
+    /// # Errors
+    /// [`StorageError::Lost`] if a durable version is missing.
+    fn give_up_unless_owned(
+        &mut self,
+        session: SessionId,
+        found: Option<&SessionHash>,
+    ) -> Result<(), StorageError> {
+        if !self.claims.contains_key(&session) {
+            return Ok(());
+        }
+        let checked = self.check_claim(session, found);
+        if checked.as_ref().is_err_and(StorageError::ends_ownership) {
+            self.disown(&[session]);
+        }
+        if checked == Err(StorageError::Fenced) { Ok(()) } else { checked }
+    }
+
+    /// Determines from its `hash` and the leases who may be running a session.
+    pub(super) fn holder(&self, hash: &SessionHash, nodes: &Nodes) -> Holder {
+        let other = hash.owner.filter(|owner| owner.address != self.identity.address);
+        let Some(owner) = other else { return Holder::Unopposed };
 
         // A lease of another run belongs to another process at the owner's address.
         let owner_lease = nodes.valid(owner.address).filter(|node| node.lease.run == owner.run);
-        let Some(NodeLease { lease, remaining }) = owner_lease else { return Holder::Unknown };
+        let Some(NodeLease { lease, remaining }) = owner_lease else { return Holder::FailedNode };
         if 2 * remaining.as_millis() < u128::from(lease.lease_ms) {
             return Holder::LateNode;
         }
         Holder::OtherNode(NodeAddress { socket: owner.address, is_encrypted: lease.is_encrypted })
     }
 
-    /// Claims `session` for the epoch after that of `state`, and returns its records. Returns `None` if
-    /// another node was faster, or the session has ended.
+    /// Claims `session` for the epoch after that of `hash`, and returns its records. Returns `None` if
+    /// the session has changed.
     fn start_epoch(
         &mut self,
         session: SessionId,
-        state: &StoredState,
+        hash: &SessionHash,
         nodes: &Nodes,
     ) -> Result<Option<StoredSession>, StorageError> {
-        let epoch = state.epoch + 1;
-        let term = self.next_term();
-        let history = state.history.acquired(self.history(session), term, self.sequence);
-        let claim = Claim { session, epoch, owner: self.identity.owner(), history };
+        let owner = self.identity.owner();
+        // Registering first makes sure that the session is found if this node dies now.
+        let commands =
+            [register(owner.address, session), hash.start_epoch_command(session, Some(owner))];
+        let mut replies = self.connection.write_all(&commands)?;
+        let outcome = Outcome::parse(replies.remove(1))?;
+        replies.remove(0)?;
+        if !outcome.is_applied() {
+            return Ok(None);
+        }
 
-        let Some(log) = self.claim_and_read_log(&claim, &state.history)? else { return Ok(None) };
-        self.owned.insert(session, OwnedSession::new(claim));
+        let claim = Claim::after(&hash.state, owner.process(), self.claims.get(&session));
+        let Some(mut stored) = self.read_records(session, hash, claim.epoch(), 0)? else {
+            return Ok(None);
+        };
+        self.claims.insert(session, claim);
         self.publish_count();
 
-        let former_address = state.owner.map(|owner| owner.address);
-        let is_takeover = former_address != Some(self.identity.address);
-        let mut previous_owner = None;
-        if is_takeover {
+        let former_address = hash.owner.map(|owner| owner.address);
+        stored.is_takeover = former_address != Some(owner.address);
+        if stored.is_takeover {
             let _ = self.connection.query(&unregister(former_address, session));
             let former_node = former_address.and_then(|address| nodes.leases.get(&address));
-            previous_owner = former_node.map(|node| node.lease.name.clone());
+            stored.previous_owner = former_node.map(|node| node.lease.name.clone());
         }
-
-        let (checkpoint, updates) = records::split_log(&log);
-        Ok(Some(StoredSession {
-            epoch,
-            checkpoint,
-            updates,
-            is_truncated: false,
-            is_takeover,
-            previous_owner,
-        }))
+        Ok(Some(stored))
     }
 
-    /// Stores `claim` if the session still has the history `parent`, and reads its log page by page.
-    /// Returns `None` if the claim fails, or is lost meanwhile.
-    fn claim_and_read_log(
-        &mut self,
-        claim: &Claim,
-        parent: &History,
-    ) -> Result<Option<Vec<u8>>, StorageError> {
-        let mut log = vec![];
-        let mut parts_read = 0;
-        // Registering first makes sure that a session is found if this node dies now.
-        let mut commands = vec![register(claim.owner.address, claim.session)];
-
-        loop {
-            commands.push(claim.acquire_command(parent, parts_read));
-            let replies = self.connection.write_all(&std::mem::take(&mut commands))?;
-            let mut replies = replies.into_iter().collect::<Result<Vec<_>, _>>()?;
-            let page: Option<(usize, Vec<Vec<u8>>)> =
-                parse_reply(replies.pop().expect("each command has a reply"))?;
-            let Some((total_parts, parts)) = page else { return Ok(None) };
-
-            parts_read += parts.len();
-            for part in &parts {
-                log.extend_from_slice(part);
-            }
-            if parts_read >= total_parts {
-                return Ok(Some(log));
-            }
+    /// Starts an epoch without an owner, if this process owns `session`.
+    pub(super) fn release_session(&mut self, session: SessionId) -> Result<(), StorageError> {
+        if !self.claims.contains_key(&session) {
+            return Ok(());
         }
+        let found = SessionHash::parse(self.connection.query(&state_command(session)))?;
+        self.give_up_unless_owned(session, found.as_ref())?;
+        let Some(hash) = found.filter(|_| self.claims.contains_key(&session)) else {
+            return Ok(());
+        };
+
+        self.connection.query(&register(None, session))?;
+        self.connection.write(&hash.start_epoch_command(session, None))?;
+        self.disown(&[session]);
+        Ok(())
     }
 }

@@ -1,27 +1,24 @@
-//! Writes the records of sessions, and verifies that this process still owns them.
-//!
-//! The writes of one session become one script, which is fenced if another node has taken the session
-//! over. The scripts of many sessions share a round trip.
+//! Writes the records of sessions. The writes of one session become one script, and the scripts of many
+//! sessions share a round trip.
 
 use std::collections::BTreeMap;
 
 use ::redis::Cmd;
-use weir_policy::history::History;
+use weir_policy::claim::{Claim, WriteId};
 use weir_policy::ids::SessionId;
-use weir_policy::ownership::Ownership;
 
 use super::connection::Reply;
 use super::listing::register;
-use super::records::{self, Claim, Outcome, Write, WriteKind};
-use super::{MAX_COMMANDS, OwnedSession, RedisStorage};
-use crate::{Deletion, Storage, StorageError, StorageWrite, WriteFailures, fail_all};
+use super::records::{DeletionScope, Outcome, Write, WriteKind, delete_command};
+use super::{MAX_COMMANDS, RedisStorage};
+use crate::{StorageError, StorageWrite, WriteFailures, fail_all};
 
 /// The commands that apply the writes of one session.
 struct PreparedWrite {
     /// The reply to the first is the outcome.
     commands: Vec<Cmd>,
-    /// The session's history if they succeed, or `None` for a deletion.
-    history: Option<History>,
+    /// `None` for a deletion.
+    id: Option<WriteId>,
     /// Whether parts of a large record are waiting in Redis.
     has_staged: bool,
 }
@@ -30,15 +27,11 @@ struct PreparedWrite {
 struct SentWrite {
     session: SessionId,
     command_count: usize,
-    history: Option<History>,
+    id: Option<WriteId>,
 }
 
 impl RedisStorage {
-    pub(super) fn commit_writes(
-        &mut self,
-        writes: &[StorageWrite],
-        ownership: Ownership,
-    ) -> Result<(), WriteFailures> {
+    pub(super) fn commit_writes(&mut self, writes: &[StorageWrite]) -> Result<(), WriteFailures> {
         let mut by_session: BTreeMap<SessionId, Vec<&StorageWrite>> = BTreeMap::new();
         for write in writes {
             by_session.entry(write.session()).or_default().push(write);
@@ -50,15 +43,15 @@ impl RedisStorage {
         let mut sent = vec![];
         let mut replies = vec![];
         for (&session, session_writes) in &by_session {
-            let prepared = match self.prepare(session, session_writes, ownership) {
+            let prepared = match self.prepare(session, session_writes) {
                 Ok(prepared) => prepared,
                 Err(error) => {
                     failures.insert(session, error);
                     continue;
                 }
             };
-            let PreparedWrite { commands, history, has_staged } = prepared;
-            sent.push(SentWrite { session, command_count: commands.len(), history });
+            let PreparedWrite { commands, id, has_staged } = prepared;
+            sent.push(SentWrite { session, command_count: commands.len(), id });
             unsent.extend(commands);
 
             // Staged parts would expire behind the large records of other sessions.
@@ -73,8 +66,8 @@ impl RedisStorage {
         if failures.is_empty() { Ok(()) } else { Err(failures) }
     }
 
-    /// Advances the histories of the sessions that were written, disowns those that were deleted or
-    /// fenced, and adds the errors to `failures`.
+    /// Advances the claims of the sessions that were written, disowns those that were deleted, fenced or
+    /// lost, and adds the errors to `failures`.
     fn apply_replies(
         &mut self,
         sent: Vec<SentWrite>,
@@ -83,18 +76,20 @@ impl RedisStorage {
     ) {
         let mut replies = replies.into_iter();
         let mut gone = vec![];
-        for SentWrite { session, command_count, history } in sent {
+        for SentWrite { session, command_count, id } in sent {
             let first_reply = replies.next().expect("each command has a reply");
-            let mut outcome = self.check_outcome(session, first_reply);
+            let mut result = self.check_outcome(session, id, first_reply);
             for reply in replies.by_ref().take(command_count - 1) {
-                outcome = outcome.and(reply.map(drop));
+                result = result.and(reply.map(drop));
             }
 
-            match (outcome, history) {
-                (Ok(()), Some(history)) => self.set_history(session, history),
+            match (result, id) {
+                (Ok(()), Some(id)) => {
+                    self.claims.entry(session).and_modify(|claim| claim.acknowledge(id));
+                }
                 (Ok(()), None) => gone.push(session),
                 (Err(error), _) => {
-                    if error == StorageError::Fenced {
+                    if error.ends_ownership() {
                         gone.push(session);
                     }
                     failures.insert(session, error);
@@ -104,40 +99,21 @@ impl RedisStorage {
         self.disown(&gone);
     }
 
-    /// Checks each owned session against the store, and returns those that were lost or fenced.
-    pub(super) fn verify_claims(
+    /// Interprets the reply to the write `id`, or to a deletion.
+    fn check_outcome(
         &mut self,
-        ownership: Ownership,
-    ) -> Result<WriteFailures, StorageError> {
-        self.sequence += 1;
-        let mut commands = vec![];
-        let mut histories = vec![];
-        for OwnedSession { claim, last_write } in self.owned.values() {
-            let history = ownership.extend(claim.history.clone(), self.sequence);
-            commands.push(claim.verify_command(*last_write, &history, self.time_to_live));
-            commands.push(register(claim.owner.address, claim.session));
-            histories.push((claim.session, history));
-        }
-
-        // Each session has two commands, of which only the first has a reply that matters.
-        let replies = self.connection.write_all(&commands)?.into_iter().step_by(2);
-        let replies = replies.collect::<Result<Vec<_>, _>>()?;
-
-        let mut failures = WriteFailures::new();
-        let mut fenced = vec![];
-        for (reply, (session, history)) in replies.into_iter().zip(histories) {
-            let outcome = self.check_outcome(session, Ok(reply));
-            if outcome == Err(StorageError::Fenced) {
-                fenced.push(session);
-            } else {
-                self.set_history(session, history);
-            }
-            if let Err(error) = outcome {
-                failures.insert(session, error);
+        session: SessionId,
+        id: Option<WriteId>,
+        reply: Reply,
+    ) -> Result<(), StorageError> {
+        match (Outcome::parse(reply)?, id) {
+            (Outcome::Applied, _) => Ok(()),
+            (Outcome::Rejected(_), None) => Err(StorageError::Fenced),
+            (Outcome::Rejected(found), Some(_)) => {
+                self.check_claim(session, found.as_ref())?;
+                Err(StorageError::NeedsCheckpoint)
             }
         }
-        self.disown(&fenced);
-        Ok(failures)
     }
 
     /// Prepares the writes of one session, and stages any large record. A deletion supersedes all
@@ -146,51 +122,37 @@ impl RedisStorage {
         &mut self,
         session: SessionId,
         writes: &[&StorageWrite],
-        ownership: Ownership,
     ) -> Result<PreparedWrite, StorageError> {
         let owner = self.identity.owner();
-        let mut replacement = None;
+        let mut kind = WriteKind::Append;
         let mut records: Vec<&[u8]> = vec![];
         for write in writes {
             match write {
-                StorageWrite::Delete(_) => {
-                    let history = self.next_history(session, ownership);
-                    let deletion = Deletion { history, is_final: false };
-                    return Ok(self.prepare_deletion(session, &deletion));
-                }
-                StorageWrite::DeleteAgain { deletion, .. } => {
-                    return Ok(self.prepare_deletion(session, deletion));
-                }
+                StorageWrite::Delete(_) => return Ok(self.prepare_deletion(session)),
                 StorageWrite::Checkpoint { epoch, record, .. } => {
                     // The first checkpoint of a new session claims it.
-                    let history = History::new(self.next_term());
-                    let claim = Claim { session, epoch: *epoch, owner, history };
-                    self.owned.entry(session).or_insert(OwnedSession::new(claim));
-
-                    replacement = Some(WriteKind::Replace);
+                    if *epoch == 0 {
+                        let claim = Claim::of_new_session(owner.process());
+                        self.claims.entry(session).or_insert(claim);
+                    }
+                    if self.claims.get(&session).is_none_or(|claim| claim.epoch() != *epoch) {
+                        return Err(StorageError::Fenced);
+                    }
+                    kind = WriteKind::Checkpoint;
                     records = vec![record.as_slice()];
                 }
                 StorageWrite::Updates { record, .. } => records.push(record.as_slice()),
             }
         }
 
-        let history = self.next_history(session, ownership).ok_or(StorageError::DataLost)?;
-        let versions = writes.iter().filter_map(|write| write.version());
-        let history = versions.fold(history, History::with_update);
-
-        let owned = self.owned.get_mut(&session).ok_or(StorageError::DataLost)?;
-        let previous = std::mem::replace(&mut owned.last_write, self.sequence);
-        let write = Write {
-            claim: Claim { history, ..owned.claim.clone() },
-            sequence: self.sequence,
-            kind: replacement.unwrap_or(WriteKind::Append { previous }),
-            records,
-        };
-        self.stage(write)
+        let claim = self.claims.get_mut(&session).ok_or(StorageError::Fenced)?;
+        let id = claim.begin_write(writes.iter().filter_map(|write| write.version()).max());
+        let claim = claim.clone();
+        self.stage(&Write { session, owner, claim, id, kind, records })
     }
 
     /// Sends all parts of `write` but the last, and returns the commands that complete it.
-    fn stage(&mut self, write: Write<'_>) -> Result<PreparedWrite, StorageError> {
+    fn stage(&mut self, write: &Write<'_>) -> Result<PreparedWrite, StorageError> {
         let mut has_staged = false;
         let commit = write.stage(|command| {
             has_staged = true;
@@ -203,46 +165,19 @@ impl RedisStorage {
         }
 
         let mut commands = vec![commit?];
-        if let WriteKind::Replace = write.kind {
-            commands.push(register(self.identity.address, write.claim.session));
+        if write.kind == WriteKind::Checkpoint {
+            commands.push(register(self.identity.address, write.session));
         }
-        Ok(PreparedWrite { commands, history: Some(write.claim.history), has_staged })
+        Ok(PreparedWrite { commands, id: Some(write.id), has_staged })
     }
 
-    fn prepare_deletion(&self, session: SessionId, deletion: &Deletion) -> PreparedWrite {
-        let owner = self.identity.owner();
-        let command = records::delete_command(session, deletion, owner, self.time_to_live);
-        PreparedWrite { commands: vec![command], history: None, has_staged: false }
-    }
-
-    /// Advances the sequence number, and returns the history that `session` has after that write, if
-    /// this process owns it.
-    fn next_history(&mut self, session: SessionId, ownership: Ownership) -> Option<History> {
-        self.sequence += 1;
-        let history = self.history(session)?.clone();
-        Some(ownership.extend(history, self.sequence))
-    }
-
-    /// Converts the reply to a write of `session`. If it is fenced, notes the versions that are lost.
-    fn check_outcome(&mut self, session: SessionId, reply: Reply) -> Result<(), StorageError> {
-        match Outcome::parse(reply)? {
-            Outcome::Applied => Ok(()),
-            Outcome::Lost => Err(StorageError::DataLost),
-            Outcome::Fenced(stored) => {
-                if let Some(stored) = stored
-                    && let Some(history) = self.history(session)
-                    && let Some(lost_versions) = history.versions_missing_from(&stored)
-                {
-                    self.discarded.push((session, lost_versions));
-                }
-                Err(StorageError::Fenced)
-            }
-        }
-    }
-
-    fn set_history(&mut self, session: SessionId, history: History) {
-        if let Some(owned) = self.owned.get_mut(&session) {
-            owned.claim.history = history;
-        }
+    fn prepare_deletion(&self, session: SessionId) -> PreparedWrite {
+        let scope = if self.claims.contains_key(&session) {
+            DeletionScope::Process(self.identity.owner())
+        } else {
+            DeletionScope::Node(self.identity.address)
+        };
+        let command = delete_command(session, scope, self.time_to_live);
+        PreparedWrite { commands: vec![command], id: None, has_staged: false }
     }
 }

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use ::redis::ConnectionAddr;
 use serde::{Deserialize, Serialize};
+use weir_policy::claim::ProcessId;
 use weir_policy::ids::PublicKey;
-use weir_policy::ownership::RepairStatus;
 
 use super::url::RedisUrl;
 use crate::{NodeAddress, Peer};
@@ -42,7 +42,6 @@ pub(crate) struct Lease {
 
     pub is_encrypted: bool,
     pub key: PublicKey,
-    pub repair: Option<RepairStatus>,
 }
 
 /// The server process that owns a session in Redis: the node's address and a random ID that changes
@@ -78,7 +77,7 @@ impl NodeIdentity {
         }
     }
 
-    pub(crate) fn to_lease(&self, sessions: usize, repair: Option<RepairStatus>) -> Lease {
+    pub(crate) fn to_lease(&self, sessions: usize) -> Lease {
         Lease {
             run: self.run,
             name: self.name.clone(),
@@ -87,7 +86,6 @@ impl NodeIdentity {
             lease_ms: self.lease.as_millis() as u64,
             is_encrypted: self.is_encrypted,
             key: self.key,
-            repair,
         }
     }
 
@@ -105,7 +103,6 @@ impl Lease {
             sessions: self.sessions,
             lease_remaining,
             key: Some(self.key),
-            repair: self.repair,
         }
     }
 }
@@ -117,6 +114,11 @@ impl std::fmt::Display for Owner {
 }
 
 impl Owner {
+    pub fn process(self) -> ProcessId {
+        let digest = blake3::hash(self.to_string().as_bytes());
+        ProcessId(u64::from_le_bytes(std::array::from_fn(|byte| digest.as_bytes()[byte])))
+    }
+
     pub fn parse(text: &str) -> Option<Self> {
         let (address, run) = text.split_once(' ')?;
         Some(Self { address: address.parse().ok()?, run: run.parse().ok()? })

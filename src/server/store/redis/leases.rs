@@ -16,7 +16,6 @@ use std::time::Duration;
 
 use ::redis::Cmd;
 use weir_policy::ids::PublicKey;
-use weir_policy::ownership::RepairStatus;
 
 use super::connection::{RedisConnection, Reply, parse_reply, script};
 use super::identity::{Lease, NodeIdentity};
@@ -155,9 +154,6 @@ pub(crate) struct RedisLeases {
     /// The primaries that were last identified.
     primaries: Primaries,
     marker_keys: MarkerKeys,
-    /// Whether the lease must not be renewed before the primaries are identified, because it may state
-    /// an earlier run, for which the other nodes would wait forever.
-    is_identification_due: bool,
     /// Whether the previous renewal failed.
     has_failed: bool,
 }
@@ -178,7 +174,6 @@ impl RedisLeases {
             connects: 0,
             primaries: Primaries::default(),
             marker_keys: MarkerKeys::default(),
-            is_identification_due: true,
             has_failed: false,
         }
     }
@@ -220,49 +215,35 @@ impl RedisLeases {
     }
 
     /// Renews the lease, and compares the primaries with those of the previous renewal.
-    fn try_renew(&mut self, repair: Option<RepairStatus>) -> Result<LeaseRenewal, StorageError> {
-        let identified_first =
-            if self.is_identification_due { Some(self.identify()?) } else { None };
-        let sessions = self.published.sessions.load(Ordering::Relaxed);
-        let lease = self.identity.to_lease(sessions, repair);
+    fn try_renew(&mut self) -> Result<LeaseRenewal, StorageError> {
+        let lease = self.identity.to_lease(self.published.sessions.load(Ordering::Relaxed));
         let nodes = self.store_lease(&lease)?;
 
         let identified = match self.identify() {
             Ok(primaries) => Some(primaries),
             // In a Redis Cluster, a primary that does not respond must not cost the lease.
-            Err(_) if self.connection.is_cluster() => identified_first,
+            Err(_) if self.connection.is_cluster() => None,
             Err(error) => return Err(error),
         };
-        let is_identified = identified.is_some();
 
-        let has_reconnected = self.connects != self.connection.connects;
+        let mut has_store_changed = self.connects != self.connection.connects;
         self.connects = self.connection.connects;
-
-        // Without an identification, a reconnection is the only sign of a failover.
-        let mut may_have_lost_writes = has_reconnected && !self.settings.survives_failover();
         let mut was_erased = false;
         if let Some(primaries) = identified {
-            may_have_lost_writes =
-                primaries.may_have_lost_writes_since(&self.primaries, self.settings);
+            has_store_changed |= primaries.run() != self.primaries.run();
             was_erased = primaries.was_erased_since(&self.primaries);
             self.primaries = primaries;
         }
 
-        let run = self.primaries.run();
-        let peers = nodes.peers_of(self.identity.address);
-        let disagrees = |peer: &Peer| peer.repair.is_some_and(|stated| stated.run != run);
-        self.is_identification_due = !is_identified && peers.iter().any(disagrees);
-
         let was_held = nodes
             .previous
+            .as_ref()
             .is_some_and(|previous| previous.lease.run == self.identity.run && previous.is_valid());
         Ok(LeaseRenewal {
             local: lease.to_peer(self.identity.address, self.identity.lease),
-            peers,
-            run,
-            has_reconnected,
+            peers: nodes.peers_of(self.identity.address),
+            has_store_changed,
             was_held,
-            may_have_lost_writes,
             was_erased,
             is_full: self.primaries.infos().any(ServerInfo::is_full),
             warnings: self.warnings(),
@@ -277,15 +258,15 @@ fn timeout(identity: &NodeIdentity) -> Duration {
 }
 
 impl LeaseStore for RedisLeases {
-    fn renew(&mut self, repair: Option<RepairStatus>) -> Result<LeaseRenewal, StorageError> {
+    fn renew(&mut self) -> Result<LeaseRenewal, StorageError> {
         let were_identified = self.primaries.infos().next().is_some();
         let previous_run = were_identified.then(|| self.primaries.run());
-        let renewal = self.try_renew(repair);
+        let renewal = self.try_renew();
         let had_failed = std::mem::replace(&mut self.has_failed, renewal.is_err());
         let renewal = renewal?;
 
         // Outside a cluster, the first connection that reaches a new primary has reset the others.
-        let has_new_primary = previous_run.is_some_and(|previous| previous != renewal.run);
+        let has_new_primary = previous_run.is_some_and(|previous| previous != self.primaries.run());
         if had_failed || (has_new_primary && self.connection.is_cluster()) {
             self.connection.reset_others();
         }

@@ -12,8 +12,8 @@ use super::RedisStorage;
 use super::connection::{REPLY_TIMEOUT, parse_reply, script};
 use super::leases::Nodes;
 use super::primaries::MarkerKeys;
-use super::records::StoredState;
-use crate::{Orphans, StorageError};
+use super::records::SessionHash;
+use crate::StorageError;
 
 /// Scans the primary that has the key. Returns the next cursor, and the IDs of a page of sessions.
 const SCAN: &str = "
@@ -26,7 +26,7 @@ impl RedisStorage {
     /// Stops tracking sessions that this node no longer owns, and removes them from its set.
     pub(super) fn disown(&mut self, sessions: &[SessionId]) {
         for session in sessions {
-            self.owned.remove(session);
+            self.claims.remove(session);
         }
         let commands: Vec<Cmd> =
             sessions.iter().map(|session| unregister(self.identity.address, *session)).collect();
@@ -42,14 +42,14 @@ impl RedisStorage {
         let listed = self.connection.query(cmd("SMEMBERS").arg(sessions_key(address)))?;
         let (mut remaining, unclaimed): (Vec<_>, Vec<_>) = parse_sessions(listed)?
             .into_iter()
-            .partition(|session| self.owned.contains_key(session));
+            .partition(|session| self.claims.contains_key(session));
 
-        let is_gone = |state: StoredState| {
-            state.has_ended || state.owner.is_some_and(|owner| owner.address != address)
+        let is_gone = |hash: SessionHash| {
+            hash.state.is_deleted || hash.owner.is_some_and(|owner| owner.address != address)
         };
         let mut removals = vec![];
         for (state, session) in self.read_states(&unclaimed)?.into_iter().zip(unclaimed) {
-            if state.is_some_and(is_gone) {
+            if state.is_none_or(is_gone) {
                 removals.push(unregister(address, session));
             } else {
                 remaining.push(session);
@@ -65,22 +65,21 @@ impl RedisStorage {
         let listed = self.connection.query(cmd("SMEMBERS").arg(sessions_key(None)))?;
         let listed = parse_sessions(listed)?;
         for (state, session) in self.read_states(&listed)?.into_iter().zip(listed) {
-            if !state.is_some_and(|state| state.is_complete) {
+            if state.is_none_or(|hash| hash.state.is_deleted) {
                 self.connection.query(&unregister(None, session))?;
             }
         }
         Ok(())
     }
 
-    /// Adds up to `limit` sessions to `orphans` from the set of the node at `address`, which has no
+    /// Returns up to `limit` sessions from the set of the node at `address`, which has no
     /// lease. Only the sessions that can be taken over stay in that set. Once it is empty, the expired
     /// lease is removed.
     pub(super) fn find_orphans(
         &mut self,
         address: SocketAddr,
         limit: usize,
-        orphans: &mut Orphans,
-    ) -> Result<(), StorageError> {
+    ) -> Result<Vec<SessionId>, StorageError> {
         let sample =
             self.connection.query(cmd("SRANDMEMBER").arg(sessions_key(address)).arg(limit))?;
         let sample = parse_sessions(sample)?;
@@ -91,33 +90,32 @@ impl RedisStorage {
         }
 
         let is_orphaned =
-            |state: &StoredState| state.owner.is_some_and(|owner| owner.address == address);
+            |hash: SessionHash| hash.owner.is_some_and(|owner| owner.address == address);
+        let mut orphans = vec![];
         for (state, session) in self.read_states(&sample)?.into_iter().zip(sample) {
-            match state {
-                Some(state) if !is_orphaned(&state) => cleanup.push(unregister(address, session)),
-                Some(state) if state.is_complete => orphans.stored.push(session),
-                Some(_) | None => {
-                    orphans.lost.push(session);
-                    cleanup.push(unregister(address, session));
-                }
+            if state.is_some_and(is_orphaned) {
+                orphans.push(session);
+            } else {
+                cleanup.push(unregister(address, session));
             }
         }
-        self.connection.query_all(&cleanup).map(drop)
+        self.connection.query_all(&cleanup)?;
+        Ok(orphans)
     }
 
     /// Returns all sessions that have not ended, in ascending order. Scans the keys of every primary,
-    /// because a Redis Cluster can lose the nodes' sets separately.
+    /// because the nodes' sets are only hints.
     pub(super) fn scan_sessions(&mut self) -> Result<Vec<SessionId>, StorageError> {
         let mut sessions = vec![];
         for key in MarkerKeys::default().list(&mut self.connection, REPLY_TIMEOUT)? {
             let mut cursor = 0;
             loop {
                 let reply =
-                    self.connection.query(script(SCAN, std::slice::from_ref(&key)).arg(cursor));
+                    self.connection.write(script(SCAN, std::slice::from_ref(&key)).arg(cursor));
                 let (next_cursor, page): (u64, ::redis::Value) = parse_reply(reply?)?;
                 let page = parse_sessions(page)?;
                 for (state, session) in self.read_states(&page)?.into_iter().zip(page) {
-                    if state.is_some_and(|state| !state.has_ended) {
+                    if state.is_some_and(|hash| !hash.state.is_deleted) {
                         sessions.push(session);
                     }
                 }

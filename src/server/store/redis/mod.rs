@@ -1,5 +1,4 @@
 //! A store in Redis, which several nodes can share so that sessions survive the loss of a machine.
-//! Whether data survives a restart of Redis depends on its `appendonly` and `appendfsync` settings.
 //!
 //! | key | contents |
 //! |---|---|
@@ -15,15 +14,15 @@
 //!
 //! Every command uses the keys of one slot, as Redis Cluster requires.
 //!
-//! [`RedisStorage`] writes sessions in `commit`, takes them over in `acquire`, and finds them in
-//! `listing`. The rules for terms, histories and fencing are those of `policy::ownership` and
-//! `policy::history`.
+//! [`RedisStorage`] writes sessions in `commit`, takes them over in `acquire`, compares them with its claims
+//! in `verify`, and finds them in `listing`. The rules are in `weir_policy::claim`.
 
 mod acquire;
 mod agents;
 mod checks;
 mod commit;
 mod connection;
+mod copies;
 mod endpoint;
 mod feeds;
 mod identity;
@@ -33,12 +32,16 @@ mod names;
 mod primaries;
 mod read;
 mod records;
+mod scripts;
 mod sentinels;
 mod server_info;
 mod url;
+mod verify;
 
 use std::collections::BTreeMap;
+use std::io;
 use std::net::SocketAddr;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -49,22 +52,20 @@ use connection::RedisConnection;
 use feeds::RedisFeeds;
 pub use identity::NodeIdentity;
 use leases::{DatedSecret, Nodes, Published, RedisLeases};
-use listing::register;
-use records::{Claim, StoredState};
+use records::{DeletionScope, Outcome, SessionHash, delete_command, state_command};
 pub use url::RedisUrl;
 use weir_policy::access::Tenant;
-use weir_policy::history::{History, TermId, VersionRange};
+use weir_policy::claim::Claim;
 use weir_policy::ids::{SessionId, SessionName};
 use weir_policy::names::{Binding, NameChange, NameKey};
-use weir_policy::ownership::Ownership;
 use weir_policy::roster::{Roster, RosterChange};
+use weir_runtime::clock::Clock;
 
 use crate::feed_log::FeedLog;
 use crate::{
-    AcquireOutcome, Deletion, LeaseStore, Orphans, SharedSecret, Storage, StorageError,
-    StorageWrite, StoredSession, WriteFailures,
+    AcquireOutcome, Cluster, LeaseStore, SessionLog, SharedSecret, StorageError, StorageWrite,
+    StoredSession, WriteFailures,
 };
-use weir_runtime::clock::Clock;
 
 /// Number of commands that are built before they are sent. Each holds its script, of about 2 kB.
 const MAX_COMMANDS: usize = 128;
@@ -73,15 +74,13 @@ const MAX_COMMANDS: usize = 128;
 pub struct RedisStorage {
     connection: RedisConnection,
     identity: NodeIdentity,
-    /// Time after which Redis deletes the marker of a deleted or lost session, and the name of one that
-    /// is not persistent unless its node binds it again.
+    /// Time after which Redis deletes the marker of a deleted session, and the name of one that is not
+    /// persistent unless its node renews it.
     time_to_live: Duration,
+    /// The folder for the copies of sessions that Redis has lost.
+    copies: PathBuf,
     /// The sessions that this process believes it owns.
-    owned: BTreeMap<SessionId, OwnedSession>,
-    /// The sequence number of the last write of any session.
-    sequence: u64,
-    /// The versions that fencing has cost, until `take_discarded` reports them.
-    discarded: Vec<(SessionId, VersionRange)>,
+    claims: BTreeMap<SessionId, Claim>,
     /// The number of connects that `has_reconnected` has seen.
     connects: u64,
     published: Arc<Published>,
@@ -89,24 +88,12 @@ pub struct RedisStorage {
     leases: Option<RedisLeases>,
 }
 
-struct OwnedSession {
-    claim: Claim,
-    /// The sequence number of the last write that was sent in the claim's epoch, or 0.
-    last_write: u64,
-}
-
-impl OwnedSession {
-    fn new(claim: Claim) -> Self {
-        Self { claim, last_write: 0 }
-    }
-}
-
 impl RedisStorage {
     /// Connects to Redis and acquires this node's lease. See [`RedisUrl::parse`] for the URL.
     ///
     /// TLS connections are verified against the system's root certificates. With `?replicas=N`, a
     /// write or a renewal counts only once N replicas have acknowledged it. The markers of deleted
-    /// sessions expire after `time_to_live`.
+    /// sessions expire after `time_to_live`. A session that Redis loses is saved in the folder `copies`.
     ///
     /// # Errors
     /// [`StorageError::Partitioned`] if Redis or its replicas are not available yet. Also fails if the
@@ -116,6 +103,7 @@ impl RedisStorage {
         url: &str,
         time_to_live: Duration,
         identity: NodeIdentity,
+        copies: PathBuf,
     ) -> Result<Self, StorageError> {
         let (mut connection, settings) = RedisConnection::open(RedisUrl::parse(url)?)?;
         check_store_format(&mut connection)?;
@@ -124,16 +112,15 @@ impl RedisStorage {
         let published = Arc::<Published>::default();
         let mut leases =
             RedisLeases::new(&connection, settings, identity.clone(), published.clone());
-        leases.renew(None)?;
+        leases.renew()?;
 
         Ok(Self {
             connects: connection.connects,
             connection,
             identity,
             time_to_live,
-            owned: BTreeMap::new(),
-            sequence: 0,
-            discarded: vec![],
+            copies,
+            claims: BTreeMap::new(),
             published,
             leases: Some(leases),
         })
@@ -149,56 +136,44 @@ impl RedisStorage {
         connection.write(&Nodes::read_command()).map(drop)
     }
 
-    /// Returns the ID of a new term, and advances the sequence number.
-    fn next_term(&mut self) -> TermId {
-        self.sequence += 1;
-        let digest =
-            blake3::hash(format!("{} {}", self.identity.owner(), self.sequence).as_bytes());
-        TermId(u64::from_le_bytes(std::array::from_fn(|byte| digest.as_bytes()[byte])))
-    }
-
     /// Reads the stored state of each of `sessions`, in the same order.
     fn read_states(
         &mut self,
         sessions: &[SessionId],
-    ) -> Result<Vec<Option<StoredState>>, StorageError> {
-        let commands: Vec<Cmd> = sessions.iter().copied().map(StoredState::command).collect();
-        self.connection.query_all(&commands)?.into_iter().map(StoredState::parse).collect()
+    ) -> Result<Vec<Option<SessionHash>>, StorageError> {
+        let commands: Vec<Cmd> = sessions.iter().copied().map(state_command).collect();
+        self.connection.query_all(&commands)?.into_iter().map(SessionHash::parse).collect()
     }
 
     /// Updates the number of sessions that the next lease renewal states.
     fn publish_count(&self) {
-        self.published.sessions.store(self.owned.len(), Ordering::Relaxed);
+        self.published.sessions.store(self.claims.len(), Ordering::Relaxed);
     }
 }
 
-impl Storage for RedisStorage {
-    fn advertised_address(&self) -> Option<SocketAddr> {
-        Some(self.identity.address)
-    }
-
+impl SessionLog for RedisStorage {
     fn commit(&mut self, writes: &[StorageWrite]) -> Result<(), WriteFailures> {
-        self.commit_as(writes, Ownership::Confirmed)
+        self.commit_writes(writes)
     }
 
-    fn commit_as(
-        &mut self,
-        writes: &[StorageWrite],
-        ownership: Ownership,
-    ) -> Result<(), WriteFailures> {
-        self.commit_writes(writes, ownership)
+    fn commit_latency(&self) -> Duration {
+        Duration::ZERO
+    }
+
+    fn describe_failure(&self, error: &StorageError) -> String {
+        error.to_string()
     }
 
     fn sessions(&mut self) -> Result<Vec<SessionId>, StorageError> {
-        // Shutdowns fill the set of released sessions, so each startup prunes it.
+        // Handoffs fill the set of released sessions, so each startup prunes it.
         self.prune_released()?;
         let mut sessions = self.prune_own()?;
         sessions.sort_unstable();
         Ok(sessions)
     }
 
-    fn all_sessions(&mut self) -> Result<Vec<SessionId>, StorageError> {
-        self.scan_sessions()
+    fn acquire_all(&mut self) -> Result<Vec<SessionId>, StorageError> {
+        self.sessions()
     }
 
     fn acquire(
@@ -213,18 +188,6 @@ impl Storage for RedisStorage {
         self.read_unowned(session)
     }
 
-    fn delete_lost(&mut self, session: SessionId) -> Result<bool, StorageError> {
-        let state = StoredState::parse(self.connection.query(&StoredState::command(session)))?;
-        if !state.is_some_and(|state| state.is_lost()) {
-            return Ok(false);
-        }
-        let owner = self.identity.owner();
-        let deletion = Deletion { history: None, is_final: true };
-        let command = records::delete_command(session, &deletion, owner, self.time_to_live);
-        self.connection.write(&command)?;
-        Ok(true)
-    }
-
     fn roster(
         &mut self,
         tenant: &Tenant,
@@ -236,49 +199,32 @@ impl Storage for RedisStorage {
         agents::read_roster(&mut self.connection, tenant)
     }
 
-    fn names(
-        &mut self,
-        changes: &[(NameKey, Option<NameChange>)],
-    ) -> Result<Vec<Option<Binding>>, StorageError> {
-        let batches = changes.chunks(MAX_COMMANDS).map(|batch| self.apply_name_changes(batch));
-        Ok(batches.collect::<Result<Vec<_>, _>>()?.concat())
-    }
-
-    fn persistent_names(
-        &mut self,
-        tenant: &Tenant,
-    ) -> Result<Vec<(SessionName, Binding)>, StorageError> {
-        let bound = self.read_persistent_names(tenant)?;
-        let sessions: Vec<SessionId> = bound.iter().map(|(_, binding)| binding.session).collect();
-
-        let mut existing = vec![];
-        let mut releases = vec![];
-        for (state, (name, binding)) in self.read_states(&sessions)?.into_iter().zip(bound) {
-            if state.is_some_and(|state| state.has_ended) {
-                let key = NameKey { tenant: tenant.clone(), name };
-                releases.push((key, Some(NameChange::Release(binding.session))));
-            } else {
-                existing.push((name, binding));
-            }
-        }
-        self.names(&releases)?;
-        Ok(existing)
-    }
-
-    fn release(&mut self, session: SessionId) -> Result<(), StorageError> {
-        let Some(OwnedSession { claim, .. }) = self.owned.remove(&session) else { return Ok(()) };
-        self.connection.query(&register(None, session))?;
-        self.connection.query(&claim.release_command())?;
-        self.disown(&[session]);
-        Ok(())
-    }
-
     fn feeds(&self, _: &Clock, time_to_live: Duration) -> Box<dyn FeedLog> {
         Box::new(RedisFeeds { connection: self.connection.duplicate(), time_to_live })
     }
 
-    fn lease(&self) -> Option<Duration> {
-        Some(self.identity.lease)
+    fn get_or_init_secret(&mut self, candidate: [u8; 32]) -> Result<SharedSecret, StorageError> {
+        let reply = self.connection.query(&leases::secret_command(candidate, 0));
+        let (secret, created) = leases::parse_secret(reply)?;
+        let published =
+            self.published.secret.get_or_init(|| DatedSecret { secret: secret.into(), created });
+        Ok(published.secret.clone())
+    }
+
+    fn cluster(&mut self) -> Option<&mut dyn Cluster> {
+        Some(self)
+    }
+
+    fn close(&mut self) {}
+}
+
+impl Cluster for RedisStorage {
+    fn advertised_address(&self) -> SocketAddr {
+        self.identity.address
+    }
+
+    fn lease_duration(&self) -> Duration {
+        self.identity.lease
     }
 
     fn take_leases(&mut self) -> Option<Box<dyn LeaseStore>> {
@@ -291,41 +237,80 @@ impl Storage for RedisStorage {
         has_reconnected
     }
 
-    fn history(&self, session: SessionId) -> Option<&History> {
-        self.owned.get(&session).map(|owned| &owned.claim.history)
-    }
-
-    fn take_discarded(&mut self) -> Vec<(SessionId, VersionRange)> {
-        std::mem::take(&mut self.discarded)
-    }
-
-    fn verify_owned(&mut self, ownership: Ownership) -> Result<WriteFailures, StorageError> {
+    fn verify_owned(&mut self) -> Result<WriteFailures, StorageError> {
         check_store_format(&mut self.connection)?;
-        let failures = self.verify_claims(ownership)?;
+        let failures = self.verify_claims()?;
 
         // A failure breaks the connection, which leads to another verification.
         let _ = self.prune_own();
         Ok(failures)
     }
 
-    fn orphans(&mut self, limit: usize) -> Result<Orphans, StorageError> {
+    fn release(&mut self, session: SessionId) -> Result<(), StorageError> {
+        self.release_session(session)
+    }
+
+    fn orphans(&mut self, limit: usize) -> Result<Vec<SessionId>, StorageError> {
         let nodes = Nodes::parse(self.connection.query(&Nodes::read_command()))?;
-        let mut orphans = Orphans::default();
+        let mut orphans = vec![];
         for &address in nodes.leases.keys() {
-            let room = limit - orphans.stored.len();
+            let room = limit - orphans.len();
             if room > 0 && nodes.valid(address).is_none() && address != self.identity.address {
-                self.find_orphans(address, room, &mut orphans)?;
+                orphans.extend(self.find_orphans(address, room)?);
             }
         }
         Ok(orphans)
     }
 
-    fn get_or_init_secret(&mut self, candidate: [u8; 32]) -> Result<SharedSecret, StorageError> {
-        let reply = self.connection.query(&leases::secret_command(candidate, 0));
-        let (secret, created) = leases::parse_secret(reply)?;
-        let published =
-            self.published.secret.get_or_init(|| DatedSecret { secret: secret.into(), created });
-        Ok(published.secret.clone())
+    fn all_sessions(&mut self) -> Result<Vec<SessionId>, StorageError> {
+        self.scan_sessions()
+    }
+
+    fn delete_if_missing(&mut self, session: SessionId) -> Result<bool, StorageError> {
+        let command = delete_command(session, DeletionScope::Missing, self.time_to_live);
+        Ok(Outcome::parse(self.connection.write(&command))?.is_applied())
+    }
+
+    fn names(
+        &mut self,
+        changes: &[(NameKey, Option<NameChange>)],
+    ) -> Result<Vec<Option<Binding>>, StorageError> {
+        let batches = changes.chunks(MAX_COMMANDS).map(|batch| self.apply_name_changes(batch));
+        Ok(batches.collect::<Result<Vec<_>, _>>()?.concat())
+    }
+
+    fn peek_name(&mut self, key: &NameKey) -> Result<Option<Binding>, StorageError> {
+        self.read_name(key)
+    }
+
+    fn persistent_names(
+        &mut self,
+        tenant: &Tenant,
+    ) -> Result<Vec<(SessionName, Binding)>, StorageError> {
+        let bound = self.read_persistent_names(tenant)?;
+        let sessions: Vec<SessionId> = bound.iter().map(|(_, binding)| binding.session).collect();
+
+        let mut existing = vec![];
+        let mut releases = vec![];
+        for (found, (name, binding)) in self.read_states(&sessions)?.into_iter().zip(bound) {
+            match found {
+                Some(hash) if hash.state.is_deleted => {
+                    let key = NameKey { tenant: tenant.clone(), name };
+                    releases.push((key, Some(NameChange::Release(binding.session))));
+                }
+                Some(_) => existing.push((name, binding)),
+                // The session is being created, or its creation was interrupted.
+                None => {}
+            }
+        }
+        self.names(&releases)?;
+        Ok(existing)
+    }
+
+    fn save_copy(&mut self, session: SessionId, export: &[u8]) -> io::Result<String> {
+        // Nodes on one machine can share the folder.
+        let name = format!("{session}-{:016x}.weir", self.identity.run);
+        Ok(copies::save(&self.copies, &name, export)?.display().to_string())
     }
 }
 

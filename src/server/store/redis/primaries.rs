@@ -9,10 +9,9 @@ use std::time::Duration;
 
 use ::redis::cluster_routing::Slot;
 use ::redis::{Value, cmd};
-use weir_policy::ownership::StoreRun;
 
 use super::connection::{RedisConnection, parse_reply, script};
-use super::server_info::{DurabilitySettings, ServerInfo};
+use super::server_info::ServerInfo;
 use crate::StorageError;
 
 /// Returns the server's `INFO` and the marker, which is set first if there is none, even if Redis is full.
@@ -41,35 +40,20 @@ impl Primaries {
     }
 
     /// Returns a digest of what changes in a restart, a failover or an erasure of any primary.
-    pub(crate) fn run(&self) -> StoreRun {
+    pub(crate) fn run(&self) -> blake3::Hash {
         let mut hasher = blake3::Hasher::new();
         for Primary { info, marker } in self.0.values() {
             for part in [info.run_id(), info.replication_id(), marker] {
                 hasher.update(part.as_bytes());
             }
         }
-        let digest = hasher.finalize();
-        StoreRun(u64::from_le_bytes(std::array::from_fn(|byte| digest.as_bytes()[byte])))
+        hasher.finalize()
     }
 
     /// Returns whether any primary has lost all of its data since `earlier`.
     pub(crate) fn was_erased_since(&self, earlier: &Self) -> bool {
         self.0.iter().any(|(key, primary)| {
             earlier.0.get(key).is_some_and(|before| before.marker != primary.marker)
-        })
-    }
-
-    /// Returns whether any primary may lack writes that were durable under `settings`.
-    pub(crate) fn may_have_lost_writes_since(
-        &self,
-        earlier: &Self,
-        settings: DurabilitySettings,
-    ) -> bool {
-        self.0.iter().any(|(key, primary)| {
-            earlier.0.get(key).is_none_or(|before| {
-                before.marker != primary.marker
-                    || primary.info.may_have_lost_writes_since(&before.info, settings)
-            })
         })
     }
 }

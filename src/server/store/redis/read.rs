@@ -1,75 +1,65 @@
-//! Reads the records of a session without acquiring it.
+//! Reads the records of a session.
 
 use weir_policy::ids::SessionId;
 
 use super::RedisStorage;
 use super::acquire::Holder;
-use super::connection::{ROUND_TRIP_BYTES, parse_reply, script};
+use super::connection::parse_reply;
 use super::leases::Nodes;
-use super::records::{StoredState, split_log, state_key};
+use super::records::{SessionHash, read_log_command, split_log, state_command};
 use crate::{StorageError, StoredSession};
 
-/// Returns what identifies the last write, the number of parts, and a page of them. Returns nil if
-/// the log is incomplete.
-const READ: &str = "
-local found = redis.call('HMGET', KEYS[1], 'epoch', 'sequence', 'parts')
-local parts, from, budget, page = tonumber(found[3]), tonumber(ARGV[1]), tonumber(ARGV[2]), {}
-if redis.call('LLEN', KEYS[2]) ~= parts then return false end
-while budget > 0 and from + #page < parts do
-  page[#page + 1] = redis.call('LRANGE', KEYS[2], from + #page, from + #page)[1]
-  budget = budget - #page[#page] - 512
-end
-return {found[1] .. ' ' .. found[2], parts, page}
-";
-
 impl RedisStorage {
+    /// Returns the records of a session that no other node runs, without acquiring it.
     pub(super) fn read_unowned(
         &mut self,
         session: SessionId,
     ) -> Result<Option<StoredSession>, StorageError> {
-        let state = StoredState::parse(self.connection.query(&StoredState::command(session)))?;
+        let found = SessionHash::parse(self.connection.write(&state_command(session)))?;
         let nodes = Nodes::parse(self.connection.query(&Nodes::read_command()))?;
-        let Some(state) = state else { return Ok(None) };
-        match self.holder(session, &state, &nodes) {
-            Holder::OtherNode(_) | Holder::LateNode => return Ok(None),
-            Holder::ThisNode | Holder::Unknown => {}
+        let Some(hash) = found.filter(|hash| !hash.state.is_deleted) else { return Ok(None) };
+        match self.holder(&hash, &nodes) {
+            Holder::OtherNode(_) | Holder::LateNode => Ok(None),
+            Holder::Unopposed | Holder::FailedNode => {
+                self.read_records(session, &hash, hash.state.epoch, hash.state.sequence)
+            }
         }
-
-        let log = if state.is_lost() { Some(vec![]) } else { self.read_unchanged_log(session)? };
-        let Some(log) = log else { return Ok(None) };
-        let (checkpoint, updates) = split_log(&log);
-        Ok(Some(StoredSession {
-            epoch: state.epoch,
-            checkpoint,
-            updates,
-            is_truncated: false,
-            is_takeover: false,
-            previous_owner: None,
-        }))
     }
 
-    /// Returns a session's log, or `None` if it is incomplete or a node writes to it meanwhile.
-    fn read_unchanged_log(&mut self, session: SessionId) -> Result<Option<Vec<u8>>, StorageError> {
-        let keys = [state_key(session), format!("{}:log", state_key(session))];
+    /// Returns the records of the session that has `hash`, or `None` unless it stays at write `sequence`
+    /// of `epoch`.
+    pub(super) fn read_records(
+        &mut self,
+        session: SessionId,
+        hash: &SessionHash,
+        epoch: u64,
+        sequence: u64,
+    ) -> Result<Option<StoredSession>, StorageError> {
         let mut log = vec![];
-        let mut count = 0;
-        let mut first_write = None;
-        loop {
+        let mut parts_read = 0;
+        let mut has_more = hash.state.is_complete;
+        while has_more {
             let reply =
-                self.connection.query(script(READ, &keys).arg(count).arg(ROUND_TRIP_BYTES / 2));
-            let page: Option<(String, usize, Vec<Vec<u8>>)> = parse_reply(reply?)?;
-            let Some((write, total, parts)) = page else { return Ok(None) };
-            if *first_write.get_or_insert_with(|| write.clone()) != write {
-                return Ok(None);
-            }
+                self.connection.query(&read_log_command(session, epoch, sequence, parts_read))?;
+            let page: Option<(usize, Vec<Vec<u8>>)> = parse_reply(reply)?;
+            let Some((total_parts, parts)) = page else { return Ok(None) };
 
-            count += parts.len();
+            parts_read += parts.len();
             for part in &parts {
                 log.extend_from_slice(part);
             }
-            if count >= total {
-                return Ok(Some(log));
-            }
+            has_more = parts_read < total_parts;
         }
+
+        let (checkpoint, updates) = split_log(&log);
+        Ok(Some(StoredSession {
+            epoch,
+            checkpoint,
+            updates,
+            is_truncated: false,
+            is_behind: hash.is_behind,
+            is_takeover: false,
+            previous_owner: None,
+        }))
     }
 }

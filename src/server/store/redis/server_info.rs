@@ -18,11 +18,6 @@ pub(crate) struct DurabilitySettings {
 }
 
 impl DurabilitySettings {
-    /// Returns whether the most recent replica has every write that has counted.
-    pub(crate) fn survives_failover(self) -> bool {
-        self.replicas > 0 && self.waits_for_majority()
-    }
-
     /// Returns whether each write waits for a majority of a primary and its replicas.
     fn waits_for_majority(self) -> bool {
         2 * (1 + u64::from(self.replicas)) > 1 + self.known_replicas
@@ -49,36 +44,6 @@ impl ServerInfo {
     /// Returns the ID of the server's replication history, which changes when it is promoted.
     pub(crate) fn replication_id(&self) -> &str {
         self.field("master_replid").unwrap_or_default()
-    }
-
-    /// Returns whether this primary may lack writes that were durable on the `earlier` one. A restart
-    /// loses none if every write is synced, and a failover none if every write waits for a majority.
-    pub(crate) fn may_have_lost_writes_since(
-        &self,
-        earlier: &Self,
-        settings: DurabilitySettings,
-    ) -> bool {
-        let is_same_process = self.run_id() == earlier.run_id();
-        if is_same_process && self.replication_id() == earlier.replication_id() {
-            return false;
-        }
-
-        // The uptime is rounded to whole seconds.
-        let started_at = self.time_in_seconds().saturating_sub(self.number("uptime_in_seconds"));
-        let has_restarted = !is_same_process && started_at + 1 >= earlier.time_in_seconds();
-        let survives_restart = self.is_append_only() && settings.syncs_every_write == Some(true);
-
-        let former_id = self.field("master_replid2").unwrap_or_default();
-        let was_promoted = former_id.bytes().any(|digit| digit != b'0');
-        let may_be_another_server = !is_same_process && (!has_restarted || earlier.replicas() > 0);
-        let may_have_failed_over = was_promoted || may_be_another_server;
-
-        (has_restarted && !survives_restart)
-            || (may_have_failed_over && !settings.survives_failover())
-    }
-
-    fn time_in_seconds(&self) -> u64 {
-        self.number("server_time_usec") / 1_000_000
     }
 
     fn is_append_only(&self) -> bool {
@@ -195,17 +160,6 @@ mod tests {
                 let warnings = info("aof_enabled:1").warnings(settings);
                 assert_eq!(warnings.is_empty(), replicas >= required);
             }
-        }
-    }
-
-    #[test]
-    fn failover_may_lose_writes_unless_they_wait_for_a_majority() {
-        let former = info("run_id:a master_replid:1 server_time_usec:9000000");
-        let promoted = info("run_id:b master_replid:2 master_replid2:1");
-
-        for (replicas, known_replicas, is_lossy) in [(0, 2, true), (1, 2, false), (1, 3, true)] {
-            let settings = DurabilitySettings { known_replicas, ..synced(replicas) };
-            assert_eq!(promoted.may_have_lost_writes_since(&former, settings), is_lossy);
         }
     }
 }

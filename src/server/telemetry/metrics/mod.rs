@@ -78,7 +78,7 @@ impl Metrics {
                 metrics.takeovers.inc_by((*is_takeover).into());
             }
             Event::StoreErased => metrics.store_erasures.inc(),
-            Event::SessionLost { .. } | Event::NameLost { .. } => metrics.sessions_lost.inc(),
+            Event::SessionLost { .. } => metrics.sessions_lost.inc(),
             Event::RestoreFailed { .. } => metrics.restore_failures.inc(),
             Event::SlowIteration { .. } => metrics.slow_iterations.inc(),
             Event::DriftDetected { kind, .. } => count(&metrics.drift, kind.as_str()),
@@ -106,6 +106,8 @@ impl Metrics {
             | Event::HeartbeatSent { .. }
             | Event::SessionEvicted { .. }
             | Event::SessionRemoved { .. }
+            | Event::CopySaved { .. }
+            | Event::CopyFailed { .. }
             | Event::DrainStarted { .. }
             | Event::PeerFound { .. }
             | Event::LeaseExpired

@@ -211,7 +211,7 @@ impl<'s> Sender<'s> {
         }
 
         self.is_leaving |= matches!(problem, ProblemKind::Draining | ProblemKind::LeaseExpired);
-        // Too Many Requests, Service Unavailable and Insufficient Storage. Damage needs an operator.
+        // Too Many Requests, Service Unavailable and Insufficient SessionLog. Damage needs an operator.
         let is_temporary =
             matches!(problem.status(), 429 | 503 | 507) && problem != ProblemKind::SessionDamaged;
         if is_temporary {

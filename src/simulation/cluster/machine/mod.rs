@@ -29,7 +29,7 @@ use weir_runtime::origin::Scope;
 use weir_runtime::recorder::{EventSink, Record, Recorder};
 use weir_runtime::traced_message::{Party, Role, TracedMessage};
 use weir_runtime::watched::Watched;
-use weir_store::Storage;
+use weir_store::SessionLog;
 use weir_stream::frame_channel::FrameReceiver;
 use weir_stream::outbound_queue::FrameBatch;
 
@@ -291,7 +291,7 @@ impl Machine {
                 .map(|links| validators.adversary.wrap_links(environment.node, links));
         }
 
-        let storage = mounted.map(|mounted| Box::new(mounted) as Box<dyn Storage>);
+        let storage = mounted.map(|mounted| Box::new(mounted) as Box<dyn SessionLog>);
         let tasks = Rc::new(RefCell::new(LocalSet::new()));
         let node = {
             let _guard = tasks.borrow().enter();

@@ -414,7 +414,7 @@ mod tests {
     use rand::SeedableRng;
     use weir_protocol::values::timestamp::Timestamp;
     use weir_runtime::timeline::Timeline;
-    use weir_store::{AcquireOutcome, Storage};
+    use weir_store::{AcquireOutcome, SessionLog};
 
     use super::*;
 

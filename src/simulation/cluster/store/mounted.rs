@@ -1,4 +1,4 @@
-//! The [`Storage`] of one node process in the simulated store.
+//! The [`SessionLog`] of one node process in the simulated store.
 
 use std::time::Duration;
 
@@ -12,7 +12,7 @@ use weir_runtime::clock::Clock;
 use weir_runtime::moment::Moment;
 use weir_store::feed_log::FeedLog;
 use weir_store::{
-    AcquireOutcome, LeaseStore, Orphans, Storage, StorageError, StorageWrite, StoredSession,
+    AcquireOutcome, LeaseStore, Orphans, SessionLog, StorageError, StorageWrite, StoredSession,
     WriteFailures, fail_all,
 };
 
@@ -24,7 +24,7 @@ use super::replication::Undo;
 use super::{ChangeKind, Commit, NO_OWNER, SessionEntry, Store, Writer, node_address};
 use crate::cluster::cpu::Cpu;
 
-/// One node process's connection to the simulated store. Implements `Storage`, and tracks the
+/// One node process's connection to the simulated store. Implements `SessionLog`, and tracks the
 /// sessions that the process owns.
 #[derive(Debug)]
 pub struct MountedStore {
@@ -70,7 +70,7 @@ impl MountedStore {
     }
 }
 
-impl Storage for MountedStore {
+impl SessionLog for MountedStore {
     fn commit(&mut self, writes: &[StorageWrite]) -> Result<(), WriteFailures> {
         self.commit_as(writes, Ownership::Confirmed)
     }

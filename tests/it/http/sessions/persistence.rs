@@ -14,7 +14,7 @@ use weir_protocol::solve::request_encoder::json_request;
 use weir_solver::advanced::LinearSystem;
 use weir_solver::gallery;
 use weir_store::folder::FolderStorage;
-use weir_store::{Storage, StorageWrite, StoredSession};
+use weir_store::{SessionLog, StorageWrite, StoredSession};
 
 use crate::http::streams::subscribers::await_status;
 use crate::shared_storage::SharedStorage;

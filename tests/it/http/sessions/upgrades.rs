@@ -9,7 +9,7 @@ use weir_policy::ids::{SessionId, SystemVersion};
 use weir_runtime::clock::Clock;
 use weir_runtime::ledger::Ledger;
 use weir_store::folder::FolderStorage;
-use weir_store::{Storage, StorageWrite};
+use weir_store::{SessionLog, StorageWrite};
 
 use crate::support::http::process::Process;
 use crate::support::http::saved_stores::{

@@ -76,7 +76,7 @@ enum AdmissionDecision {
 
 impl SessionDirectory {
     fn decide_admission(&mut self, open: &OpenSession) -> AdmissionDecision {
-        if self.is_draining {
+        if self.is_draining() {
             return AdmissionDecision::Reject(NodeError::Draining);
         }
         self.try_admit(open).unwrap_or_else(|overload| AdmissionDecision::Reject(overload.into()))
@@ -173,7 +173,9 @@ impl SessionDirectory {
             Some(restored) => restored.session,
             None => SessionId::from_random_bits(self.session_ids.random()),
         };
-        self.names.adopt(session, &tenant, &stream, NameState::New);
+        let name_state =
+            if restored.is_some() { NameState::Unconfirmed } else { NameState::Unbound };
+        self.names.adopt(session, &tenant, &stream, name_state);
         let seed = SessionSeed {
             session,
             tenant,

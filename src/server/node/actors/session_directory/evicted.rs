@@ -19,13 +19,12 @@ use weir_runtime::origin::Scope;
 use weir_session::messages::{
     DeleteStored, Evict, EvictedSession, EvictionRequested, SessionIdleChanged,
 };
-use weir_store::StorageError;
 
 use crate::actors::session_directory::{Entry, Pool, SessionDirectory};
 use crate::messages::{
     CapacityShortfall, DeleteOutcome, GetEvictedStatus, IsInMemory, ListExpiredFollowers,
     RegisterEvicted, RemoveExpiredFollower, RestoreAbandoned, RestoreClaim, RestoreError,
-    RestoreFailed, SessionLookup, StoredSessionChanged, TransitReceiver,
+    RestoreFailed, SessionDeparted, SessionLookup, TransitReceiver,
 };
 
 /// What a node remembers about a session that exists only in the store: its last status, its expiry
@@ -43,7 +42,6 @@ pub(crate) struct EvictedEntry {
     /// The memory that the evicted session needs and the limit that it exceeded, if lack of
     /// capacity caused its eviction or made its last restore fail.
     shortfall: Option<CapacityShortfall>,
-    is_reported_lost: bool,
     /// The session's part of the stored bytes of its tenant and its node, if its size is known.
     stored: Option<Arc<StoredBytes>>,
 }
@@ -155,7 +153,6 @@ impl SessionDirectory {
         self.evicted.insert(
             session,
             EvictedEntry {
-                is_reported_lost: false,
                 status,
                 expires: Some(expires),
                 restore_waiters: None,
@@ -192,12 +189,12 @@ impl SessionDirectory {
         session: SessionId,
         ctx: &mut Context<Self>,
     ) -> SessionLookup {
-        if self.has_shared_store() && !self.is_draining && !self.unreadable.contains(&session) {
+        if self.has_shared_store() && !self.is_draining() && !self.unreadable.contains(&session) {
             // A shared store may hold a session that this node has never seen.
             self.evicted.entry(session).or_default();
         }
 
-        let may_be_elsewhere = self.has_shared_store() && self.is_draining;
+        let may_be_elsewhere = self.has_shared_store() && self.is_draining();
         let Some(evicted) = self.evicted.get_mut(&session) else {
             return if may_be_elsewhere {
                 SessionLookup::Draining
@@ -230,12 +227,12 @@ impl SessionDirectory {
     /// Removes an evicted session and deletes its records from the store.
     fn remove_evicted(&mut self, session: SessionId, cause: RemovalReason) {
         let scope = self.evicted.remove(&session).map(|entry| entry.scope()).unwrap_or_default();
-        // A deleted session's name is released once the deletion is committed.
-        if cause != RemovalReason::Deleted {
-            self.names.release(session);
-        }
         if let Some(store) = &self.store {
             store.delete.do_send(DeleteStored(session));
+        }
+        // After a client's deletion, the name is released once that is committed.
+        if cause != RemovalReason::Deleted {
+            self.names.release(session);
         }
 
         self.environment.recorder.record_in(&scope, Event::SessionRemoved { session, cause });
@@ -311,28 +308,14 @@ impl Handler<EvictionRequested> for SessionDirectory {
     }
 }
 
-impl Handler<StoredSessionChanged> for SessionDirectory {
+impl Handler<SessionDeparted> for SessionDirectory {
     type Result = ();
 
-    fn handle(
-        &mut self,
-        StoredSessionChanged { session, error }: StoredSessionChanged,
-        _: &mut Self::Context,
-    ) {
-        let Some(evicted) = self.evicted.get_mut(&session) else { return };
-        match error {
-            // A restore in progress discovers the new owner by itself.
-            StorageError::Fenced if evicted.restore_waiters.is_none() => {
-                self.evicted.remove(&session);
-                self.names.disown(session);
-            }
-            StorageError::DataLost if !evicted.is_reported_lost => {
-                evicted.is_reported_lost = true;
-                self.environment
-                    .recorder
-                    .record_in(&evicted.scope(), Event::SessionLost { session, discarded: None });
-            }
-            _ => {}
+    fn handle(&mut self, SessionDeparted(session): SessionDeparted, _: &mut Self::Context) {
+        // A restore in progress finds out by itself.
+        if self.evicted.get(&session).is_some_and(|evicted| evicted.restore_waiters.is_none()) {
+            self.evicted.remove(&session);
+            self.names.disown(session);
         }
     }
 }
@@ -432,15 +415,8 @@ impl Handler<RestoreFailed> for SessionDirectory {
                 }
             }
             RestoreError::Missing => {
-                let entry = self.evicted.remove(&session);
-                if let Some(entry) =
-                    entry.filter(|entry| entry.status.is_some() && !entry.is_reported_lost)
-                {
-                    self.environment
-                        .recorder
-                        .record_in(&entry.scope(), Event::SessionLost { session, discarded: None });
-                }
-                self.names.release_lost(session);
+                self.evicted.remove(&session);
+                self.names.release(session);
             }
             RestoreError::OwnedElsewhere(_) => {
                 self.evicted.remove(&session);

@@ -70,7 +70,8 @@ pub(crate) struct DirectoryStore {
 pub(crate) struct SessionDirectory {
     environment: Environment,
     started_at: Moment,
-    is_draining: bool,
+    /// Present during a drain.
+    drain_deadline: Option<Moment>,
 
     // Settings.
     capacity: Capacity,
@@ -78,7 +79,6 @@ pub(crate) struct SessionDirectory {
     /// Time for which an ended session stays readable, unless its room is needed.
     retention: Duration,
     idle_timeout: Duration,
-    drain_timeout: Duration,
 
     // The rest of the node.
     start_session: StartSession,
@@ -141,7 +141,6 @@ impl SessionDirectory {
             stored_totals: StoredTotals::new(config.max_stored_bytes, config.quotas.clone()),
             retention: config.ended_session_retention,
             idle_timeout: config.session_idle_timeout,
-            drain_timeout: config.drain_timeout,
             start_session,
             store,
             session_ids: environment.entropy.stream("session_id"),
@@ -158,7 +157,7 @@ impl SessionDirectory {
             running_sessions: 0,
             memory: MemoryTotals::new(limits, config.quotas.clone()),
             demands: Vec::new(),
-            is_draining: false,
+            drain_deadline: None,
             started_at: environment.clock.now(),
             environment,
         }
@@ -166,6 +165,10 @@ impl SessionDirectory {
 
     fn shared_store(&self) -> Option<&Recipient<ReleaseAll>> {
         self.store.as_ref()?.release_all.as_ref()
+    }
+
+    fn is_draining(&self) -> bool {
+        self.drain_deadline.is_some()
     }
 
     fn has_shared_store(&self) -> bool {
@@ -212,9 +215,10 @@ impl SessionDirectory {
     /// Releases the sessions to other nodes once all have ended during a drain, without waiting for
     /// slow subscribers.
     fn release_if_drained(&self) {
-        let is_drained = self.is_draining && self.running_sessions == 0;
-        if is_drained && let Some(store) = self.shared_store() {
-            store.do_send(ReleaseAll);
+        if let Some(deadline) = self.drain_deadline.filter(|_| self.running_sessions == 0)
+            && let Some(store) = self.shared_store()
+        {
+            store.do_send(ReleaseAll { deadline });
         }
     }
 
@@ -365,7 +369,7 @@ impl Handler<GetNodeStatus> for SessionDirectory {
     fn handle(&mut self, _: GetNodeStatus, _: &mut Self::Context) -> Self::Result {
         let uptime = self.environment.clock.now().since(self.started_at);
         MessageResult(NodeStatus {
-            draining: self.is_draining,
+            draining: self.is_draining(),
             uptime_ms: uptime.as_millis() as u64,
             running_sessions: self.running_sessions,
             max_running_sessions: self.capacity.max_running_sessions,
@@ -387,8 +391,8 @@ impl Handler<GetNodeStatus> for SessionDirectory {
 impl Handler<Drain> for SessionDirectory {
     type Result = ResponseFuture<()>;
 
-    fn handle(&mut self, _: Drain, _: &mut Self::Context) -> Self::Result {
-        self.is_draining = true;
+    fn handle(&mut self, Drain { deadline }: Drain, _: &mut Self::Context) -> Self::Result {
+        self.drain_deadline = Some(deadline);
         self.admit_queued();
         self.environment.recorder.record(Event::DrainStarted { sessions: self.running_sessions });
 
@@ -397,7 +401,8 @@ impl Handler<Drain> for SessionDirectory {
             .values()
             .map(|entry| entry.handle.address.send(StopSession(EndReason::Draining)))
             .collect();
-        let timeout = self.environment.clock.sleep(self.drain_timeout);
+        let clock = &self.environment.clock;
+        let timeout = clock.sleep(deadline.since(clock.now()));
         Box::pin(async move {
             // Subscribers that have not read their end frame by the timeout are disconnected when
             // the process exits.

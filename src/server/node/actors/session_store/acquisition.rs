@@ -1,44 +1,15 @@
-//! Changes of a session's owner: this node acquires or releases it, or learns of a takeover.
-
-use std::collections::VecDeque;
+//! Changes of a session's owner: this node acquires or releases it.
 
 use actix::{Context, Handler};
 use weir_policy::ids::SessionId;
-use weir_policy::ownership::LeaseState;
-use weir_runtime::event::Event;
 use weir_runtime::measurement::StoreOperation;
 use weir_runtime::traced_message::{Label, Role};
-use weir_store::{AcquireOutcome, Orphans, StorageError};
+use weir_store::{AcquireOutcome, StorageError};
 
 use super::SessionStore;
-use crate::messages::{AcquireSession, ListOrphans, OfferSession, ReleaseSession};
+use crate::messages::{AcquireSession, ListOrphans, ReleaseSession};
 
-/// A list of sessions, newest first, that forgets the oldest beyond its `limit`.
-pub(super) struct RecentSessions {
-    sessions: VecDeque<SessionId>,
-    limit: usize,
-}
-
-impl RecentSessions {
-    pub(super) fn new(limit: usize) -> Self {
-        Self { sessions: VecDeque::new(), limit }
-    }
-
-    pub(super) fn contains(&self, session: SessionId) -> bool {
-        self.sessions.contains(&session)
-    }
-
-    fn insert(&mut self, session: SessionId) {
-        self.sessions.push_front(session);
-        self.sessions.truncate(self.limit);
-    }
-
-    fn remove(&mut self, session: SessionId) {
-        self.sessions.retain(|&other| other != session);
-    }
-}
-
-/// Whether an acquisition may take a session from an owner that has released it or has no lease.
+/// Whether an acquisition may take a session from an owner that has no lease.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Takeover {
     Forbidden,
@@ -54,7 +25,11 @@ impl SessionStore {
     ) -> Result<AcquireOutcome, StorageError> {
         let allow_takeover = takeover == Takeover::Allowed;
         let started = self.now();
-        let acquired = self.storage.acquire(session, allow_takeover);
+        let mut acquired = self.storage.acquire(session, allow_takeover);
+        if acquired == Err(StorageError::Lost) {
+            self.give_up(session, StorageError::Lost);
+            acquired = self.storage.acquire(session, allow_takeover);
+        }
 
         let request =
             || Label::new("Acquire").detail(if allow_takeover { "take over" } else { "" });
@@ -73,9 +48,7 @@ impl SessionStore {
         acquired
     }
 
-    /// Commits a session's remaining writes before its next epoch starts. Writes that are still
-    /// deferred after a lease expiry are discarded so that they cannot leak into that epoch, and
-    /// are reported to the session as `Fenced`.
+    /// Commits a session's remaining writes before its next epoch starts.
     ///
     /// # Errors
     /// Fails while the session's last checkpoint cannot be stored.
@@ -91,25 +64,7 @@ impl SessionStore {
         self.check_last_checkpoint(session)?;
 
         self.unwritten.forget(session);
-        self.pending.writes.retain(|write| write.is_deletion() || write.session() != session);
-        if let Some(ack) = self.pending.acks.remove(&session) {
-            ack.resolve(Err(StorageError::Fenced)).send();
-        }
         Ok(())
-    }
-
-    /// Stops writing sessions that other nodes have taken over. The storage would reject their
-    /// writes and appear to fail permanently or, if the session returned to this node, append them
-    /// to a later epoch.
-    pub(super) fn fence_taken_over(&mut self) {
-        let taken_over =
-            self.sticky_errors.extract_if(.., |_, error| *error == StorageError::Fenced);
-        for (session, _) in taken_over {
-            self.owned.remove(&session);
-            self.unwritten.forget(session);
-            self.pending.writes.retain(|write| write.session() != session);
-            self.fenced.insert(session);
-        }
     }
 }
 
@@ -118,39 +73,26 @@ impl Handler<AcquireSession> for SessionStore {
 
     fn handle(&mut self, message: AcquireSession, ctx: &mut Self::Context) -> Self::Result {
         let AcquireSession(session) = message;
-        if self.deleted.contains(session) {
+        if self.pending.has_deletion(session) {
             return Ok(AcquireOutcome::Missing);
         }
         self.end_epoch(session, ctx)?;
 
-        let period_before = self.complete_period();
-        let takeover_rule = if self.offered.contains(session) {
-            LeaseState::can_accept_offer
-        } else {
-            LeaseState::is_store_complete
+        // A takeover costs a renewal of the lease, so try without one first.
+        let outcome = match self.acquire(session, Takeover::Forbidden)? {
+            AcquireOutcome::RetryLater if self.may_take_over(ctx) => {
+                self.acquire(session, Takeover::Allowed)?
+            }
+            // The caller asks the peers next, for a session that is not stored. They must all be known.
+            AcquireOutcome::Missing if !self.may_take_over(ctx) => AcquireOutcome::RetryLater,
+            outcome => outcome,
         };
 
-        // After an expired lease, an evicted session may be running elsewhere.
-        let is_in_doubt = self.health.outdated_for(self.now()).is_some()
-            && self.storage.history(session).is_some();
-        if is_in_doubt && !self.renew_and_check(LeaseState::is_store_complete, ctx) {
-            return match self.health.renewal_error() {
-                Some(error) => Err(error),
-                None => Ok(AcquireOutcome::RetryLater),
-            };
-        }
-
-        // A takeover costs a renewal of the lease, so try without one first.
-        let mut outcome = self.acquire(session, Takeover::Forbidden)?;
-        if outcome == AcquireOutcome::RetryLater && self.renew_and_check(takeover_rule, ctx) {
-            outcome = self.acquire(session, Takeover::Allowed)?;
-        }
-        if outcome == AcquireOutcome::Missing && !self.confirm_complete_since(period_before, ctx) {
-            return Ok(AcquireOutcome::RetryLater);
-        }
-
-        if matches!(outcome, AcquireOutcome::Acquired(_)) {
-            self.fenced.remove(session);
+        // A session that is behind does not run, and the copy of its last owner may still be on its way.
+        if matches!(&outcome, AcquireOutcome::Acquired(stored) if !stored.is_behind) {
+            self.departed.remove(session);
+            // Only a store that has lost the deletion still has the session.
+            self.deleted.remove(session);
         }
         Ok(outcome)
     }
@@ -162,18 +104,12 @@ impl Handler<ReleaseSession> for SessionStore {
     fn handle(&mut self, message: ReleaseSession, ctx: &mut Self::Context) -> Self::Result {
         let ReleaseSession(session) = message;
         self.end_epoch(session, ctx)?;
-        // If the release fails, other nodes can take over the session once this node is gone.
-        let _ = self.storage.release(session);
+        // After any other failure, other nodes can take over the session once this node is gone.
+        if self.cluster().and_then(|cluster| cluster.release(session)) == Err(StorageError::Lost) {
+            self.give_up(session, StorageError::Lost);
+        }
         self.owned.remove(&session);
         Ok(())
-    }
-}
-
-impl Handler<OfferSession> for SessionStore {
-    type Result = ();
-
-    fn handle(&mut self, OfferSession(session): OfferSession, _: &mut Self::Context) {
-        self.offered.insert(session);
     }
 }
 
@@ -181,13 +117,6 @@ impl Handler<ListOrphans> for SessionStore {
     type Result = Result<Vec<SessionId>, StorageError>;
 
     fn handle(&mut self, ListOrphans(limit): ListOrphans, ctx: &mut Self::Context) -> Self::Result {
-        if !self.renew_and_check(LeaseState::is_store_complete, ctx) {
-            return Ok(vec![]);
-        }
-        let Orphans { stored, lost } = self.storage.orphans(limit)?;
-        for session in lost {
-            self.environment.recorder.record(Event::SessionLost { session, discarded: None });
-        }
-        Ok(stored)
+        if self.may_take_over(ctx) { self.cluster()?.orphans(limit) } else { Ok(vec![]) }
     }
 }

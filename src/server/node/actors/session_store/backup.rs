@@ -5,19 +5,13 @@ use weir_policy::ids::SessionId;
 use weir_store::{StorageError, StoredSession};
 
 use super::SessionStore;
-use crate::messages::{ConfirmStored, DeleteLost, ReadStored};
+use crate::messages::{ConfirmStored, ReadStored};
 
 impl SessionStore {
-    /// Fails unless this node owns `session`, and all of its staged writes have succeeded. The error
-    /// is [`StorageError::Fenced`] if the session has ended or moved.
+    /// Fails if a write of `session` has failed, or this node has given the session up.
     fn check_stored(&self, session: SessionId) -> Result<(), StorageError> {
-        if let Some(error) = self.sticky_errors.get(&session) {
-            return Err(error.clone());
-        }
-        if self.pending.awaits_ack(session) {
-            return Err(StorageError::Partitioned("the node's lease has expired".to_owned()));
-        }
-        if self.owned.contains_key(&session) { Ok(()) } else { Err(StorageError::Fenced) }
+        let error = self.sticky_errors.get(&session).or(self.departed.get(session));
+        error.cloned().map_or(Ok(()), Err)
     }
 }
 
@@ -26,19 +20,11 @@ impl Handler<ReadStored> for SessionStore {
 
     fn handle(&mut self, ReadStored(session): ReadStored, ctx: &mut Self::Context) -> Self::Result {
         self.commit(ctx);
-        if self.deleted.contains(session) {
+        if self.pending.has_deletion(session) {
             return Ok(None);
         }
         self.check_last_checkpoint(session)?;
         self.storage.read(session)
-    }
-}
-
-impl Handler<DeleteLost> for SessionStore {
-    type Result = Result<bool, StorageError>;
-
-    fn handle(&mut self, DeleteLost(session): DeleteLost, _: &mut Self::Context) -> Self::Result {
-        self.storage.delete_lost(session)
     }
 }
 

@@ -1,10 +1,11 @@
 //! Group commits: when they run, what they write, and how their results reach the sessions.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use actix::{AsyncContext, Context, Handler, Message, WrapFuture};
 use weir_policy::durability::{self, Durability};
-use weir_policy::ownership::Ownership;
+use weir_policy::ids::SessionId;
 use weir_runtime::measurement::StoreOperation;
 use weir_runtime::seeded_bug::SeededBug;
 use weir_session::messages::WritesQueued;
@@ -13,7 +14,7 @@ use weir_store::{StorageError, StorageWrite, WriteFailures};
 
 use super::SessionStore;
 use super::pending::{Ack, discard_updates_after_gap};
-use crate::messages::{DeletionCause, FlushStore};
+use crate::messages::FlushStore;
 
 /// SessionStore → SessionStore: commits the pending writes, after the messages that are already
 /// queued.
@@ -46,33 +47,19 @@ impl SessionStore {
         }
     }
 
-    /// Commits the pending writes and acknowledges them. While ownership is in doubt, no write
-    /// succeeds: it waits for the confirmation if the node holds a lease again, and otherwise fails.
-    /// Returns the sessions whose writes or deletions the storage has rejected in this commit.
+    /// Commits the pending writes and acknowledges them. That needs no lease, because the store rejects
+    /// the writes of a former owner. Returns the sessions whose writes or deletions have failed.
     pub(super) fn commit(&mut self, ctx: &mut Context<Self>) -> WriteFailures {
         self.stage_queued_writes();
         self.timers.is_commit_set = false;
-        let repaired = if self.poll_verification_due() { self.repair() } else { Ok(()) };
-        self.set_quarantine_timer(ctx);
 
-        let ownership = self.ownership();
-        if ownership == Ownership::InDoubt
-            && let Err(error) = repaired.and_then(|()| self.require_lease())
-        {
-            for &session in self.pending.acks.keys() {
-                self.sticky_errors.entry(session).or_insert_with(|| error.clone());
-            }
-        }
-
-        let mut batch = self.pending.take_batch(ownership);
+        let held = self.sessions_without_name();
+        let mut batch = self.pending.take_batch(&held);
         discard_updates_after_gap(&mut batch, &self.sticky_errors);
-        let failures = self.write_batch(batch, ownership);
+        let failures = self.write_batch(batch);
 
-        // Only success is in doubt. A session must learn of a failure at once, or it would not write
-        // a last checkpoint if the node shuts down. That checkpoint replaces the deferred updates.
-        discard_updates_after_gap(&mut self.pending.writes, &self.sticky_errors);
-        let acks = self.pending.take_resolved_acks(ownership, &self.sticky_errors);
-        self.fence_taken_over();
+        let acks = self.pending.take_acks(&held, &self.sticky_errors);
+        self.give_up_failed();
         self.forget_errors_of_deleted();
         self.update_health(&failures);
 
@@ -84,19 +71,21 @@ impl SessionStore {
         failures
     }
 
+    /// Returns the new sessions that must not be written to a shared store yet.
+    fn sessions_without_name(&self) -> BTreeSet<SessionId> {
+        let mut unbound = self.names.upgrade().map(|names| names.unbound()).unwrap_or_default();
+        // A deletion supersedes the other writes.
+        unbound.retain(|&session| !self.deleted.contains(session));
+        unbound
+    }
+
     /// Writes `batch` to the storage, and returns the sessions for which that failed. Their
     /// errors become sticky, except for those of deletions.
-    pub(super) fn write_batch(
-        &mut self,
-        batch: Vec<StorageWrite>,
-        ownership: Ownership,
-    ) -> WriteFailures {
+    fn write_batch(&mut self, batch: Vec<StorageWrite>) -> WriteFailures {
         if batch.is_empty() {
             return WriteFailures::new();
         }
-        let failures = self.call_storage(&batch, ownership);
-        // The names and the other sessions may be lost too.
-        self.verification.is_due |= failures.values().any(|error| *error == StorageError::DataLost);
+        let failures = self.call_storage(&batch);
 
         let (deletions, records): (Vec<_>, Vec<_>) =
             batch.into_iter().partition(StorageWrite::is_deletion);
@@ -108,19 +97,18 @@ impl SessionStore {
         let mut record_failures = failures.clone();
         for deletion in deletions {
             let error = record_failures.remove(&deletion.session());
-            self.finish_deletion(deletion, error, ownership);
+            self.finish_deletion(deletion.session(), error);
         }
         self.sticky_errors.extend(record_failures);
         failures
     }
 
     /// Makes and measures the storage call for `batch`, and returns its classified failures.
-    fn call_storage(&mut self, batch: &[StorageWrite], ownership: Ownership) -> WriteFailures {
+    fn call_storage(&mut self, batch: &[StorageWrite]) -> WriteFailures {
         let started = self.now();
         self.store_activity.begin(started);
-        let mut failures = self.storage.commit_as(batch, ownership).err().unwrap_or_default();
+        let mut failures = self.storage.commit(batch).err().unwrap_or_default();
         self.store_activity.end();
-        self.report_discarded();
         let has_failed = failures.values().any(|error| *error != StorageError::Fenced);
         self.measure(StoreOperation::Commit, started, has_failed);
 
@@ -146,8 +134,8 @@ impl SessionStore {
     }
 
     /// Updates the store's health after a commit that ended with `failures`.
-    fn update_health(&self, failures: &WriteFailures) {
-        let is_failing = !self.sticky_errors.is_empty() || !self.pending.has_only_updates();
+    pub(super) fn update_health(&self, failures: &WriteFailures) {
+        let is_failing = !self.sticky_errors.is_empty() || self.pending.has_deletions();
         // A retried deletion has its error in `failures` only.
         let first_error = self.sticky_errors.values().chain(failures.values()).next();
         let error = first_error.filter(|_| is_failing).or(self.local_failure.as_ref()).cloned();
@@ -222,11 +210,9 @@ impl Handler<FlushStore> for SessionStore {
     type Result = Result<(), StorageError>;
 
     fn handle(&mut self, message: FlushStore, ctx: &mut Self::Context) -> Self::Result {
-        let FlushStore { session, deletion } = message;
-        match deletion {
-            Some(DeletionCause::Request) => self.delete_on_request(session, ctx),
-            Some(DeletionCause::FailedCreation) => self.delete(session, ctx),
-            None => {}
+        let FlushStore { session, is_deletion } = message;
+        if is_deletion {
+            self.delete(session, ctx);
         }
         let mut failures = self.commit(ctx);
         failures.remove(&session).map_or(Ok(()), Err)

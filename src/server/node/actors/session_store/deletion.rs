@@ -1,19 +1,16 @@
-//! The deletion of stored sessions. It is committed like any other write, and leaves a tombstone.
+//! The deletion of stored sessions. It is committed like any other write.
 
 use actix::{Context, Handler};
 use weir_policy::ids::SessionId;
-use weir_policy::ownership::Ownership;
-use weir_runtime::seeded_bug::SeededBug;
 use weir_session::messages::DeleteStored;
 use weir_store::{StorageError, StorageWrite};
 
 use super::SessionStore;
-use super::tombstone::Tombstone;
 
 impl SessionStore {
     /// Stages the deletion of `session`.
     pub(super) fn delete(&mut self, session: SessionId, ctx: &mut Context<Self>) {
-        // The storage has forgotten the history by now, and the first deletion is retried if it fails.
+        // The first deletion is retried if it fails.
         if self.deleted.contains(session) {
             return;
         }
@@ -22,55 +19,27 @@ impl SessionStore {
         self.unwritten.forget(session);
         self.owned.remove(&session);
 
-        let history = self.storage.history(session).cloned();
-        self.deleted.insert(Tombstone::new(session, history));
+        self.deleted.insert(session, ());
         self.pending.writes.push(StorageWrite::Delete(session));
         self.commit_soon(ctx);
     }
 
-    /// Stages a deletion that a client has asked for.
-    pub(super) fn delete_on_request(&mut self, session: SessionId, ctx: &mut Context<Self>) {
-        self.delete(session, ctx);
-        let is_requested = !self.environment.has_seeded_bug(SeededBug::DeletionYieldsToTakeover);
-        if let Some(tombstone) = self.deleted.get_mut(session) {
-            tombstone.is_requested = is_requested;
-        }
-    }
-
-    /// Commits the deletion of `session` if it is pending. Returns `false` if that fails, or shows that
-    /// another node has taken the session over.
-    pub(super) fn settle_deletion(&mut self, session: SessionId, ctx: &mut Context<Self>) -> bool {
-        !self.pending.has_first_deletion(session) || !self.commit(ctx).contains_key(&session)
-    }
-
     /// Handles the result of a deletion. One that has failed is retried, so that a storage outage
     /// cannot bring back an ended session.
-    pub(super) fn finish_deletion(
-        &mut self,
-        deletion: StorageWrite,
-        error: Option<StorageError>,
-        ownership: Ownership,
-    ) {
-        let session = deletion.session();
+    pub(super) fn finish_deletion(&mut self, session: SessionId, error: Option<StorageError>) {
         match error {
             None => {
-                if let Some(tombstone) = self.deleted.get_mut(session) {
-                    tombstone.is_confirmed |= ownership == Ownership::Confirmed;
-                }
                 // The request that would free the name may have failed before a retry succeeded.
                 if let Some(names) = self.names.upgrade() {
                     names.release(session);
                 }
             }
             // The session was not deleted, because another node owns it. It keeps its name.
-            Some(StorageError::Fenced) => {
-                self.sticky_errors.entry(session).and_modify(|error| *error = StorageError::Fenced);
+            Some(error) if error.ends_ownership() => {
                 self.deleted.remove(session);
-                if let Some(names) = self.names.upgrade() {
-                    names.forget_release(session);
-                }
+                self.sticky_errors.insert(session, error);
             }
-            Some(_) => self.pending.writes.push(deletion),
+            Some(_) => self.pending.writes.push(StorageWrite::Delete(session)),
         }
     }
 

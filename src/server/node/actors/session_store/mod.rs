@@ -10,37 +10,38 @@
 //! |---|---|
 //! | `staging`, `pending`, `commit` | take a write from the queue to its acknowledgment |
 //! | `unwritten` | retries the last checkpoints of sessions that have left memory |
-//! | `deletion`, `tombstone` | delete sessions, and remember the deletions |
-//! | `acquisition` | acquires and releases sessions, and fences those that were taken over |
-//! | `startup` | keeps the syncs of a start from growing with the number of sessions |
-//! | `repair` | checks the lease, and repairs what a shared store has lost |
+//! | `deletion` | deletes sessions |
+//! | `acquisition` | acquires and releases sessions |
+//! | `verification` | compares the sessions with a shared store after an interruption |
+//! | `loss` | gives up the sessions that were taken over or lost, and saves the copies of lost ones |
 //! | `names` | reads and changes the names in a shared store |
+//! | `startup`, `shutdown` | group the checkpoints of a start, and retry the final commit |
 //! | `backup` | serves exports and imports |
-//!
-//! `policy::ownership` defines the terms for a shared store, such as *in doubt* and *complete*.
 
 mod acquisition;
 mod backup;
 mod commit;
 mod deletion;
+mod loss;
 mod names;
 mod pending;
-mod repair;
+mod recent;
+mod shutdown;
 mod staging;
 mod startup;
-mod tombstone;
 mod unwritten;
+mod verification;
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use acquisition::RecentSessions;
 use actix::{Actor, Context, Handler, Recipient, WeakRecipient};
+use loss::UnsavedCopy;
 use pending::PendingWrites;
-use repair::VerificationSchedule;
-use tombstone::Tombstones;
+use recent::RecentSessions;
 use unwritten::UnwrittenCheckpoints;
+use verification::VerificationSchedule;
 use weir_policy::durability::{Durability, StoreActivity};
 use weir_policy::ids::{SessionId, SessionName};
 use weir_policy::names::Binding;
@@ -51,30 +52,21 @@ use weir_runtime::moment::Moment;
 use weir_runtime::seeded_bug::SeededBug;
 use weir_session::messages::PersistDone;
 use weir_session::write_queue::WriteQueue;
-use weir_store::{Storage, StorageError};
+use weir_store::{Cluster, SessionLog, StorageError};
 
 use crate::actors::lease::Lease;
-use crate::messages::{
-    CloseStore, ListAllStored, ListPersistent, ReleaseAll, StoredSessionChanged, SyncRoster,
-};
+use crate::messages::{ListAllStored, ListPersistent, SessionDeparted, SyncRoster};
 use crate::name_registry::Names;
 use crate::store_health::StoreHealth;
-
-/// Number of sessions taken over by other nodes that are remembered so that their late writes are
-/// not stored. It is more than can have writes in flight.
-const MAX_FENCED: usize = 2_000;
-
-/// Number of sessions offered by their owners that are remembered.
-const MAX_OFFERS: usize = 1_000;
 
 /// The actor that writes sessions' checkpoints and updates to the store in group commits,
 /// and acknowledges them. It has exclusive access to the node's storage.
 pub(crate) struct SessionStore {
-    storage: Box<dyn Storage>,
+    storage: Box<dyn SessionLog>,
     durability: Durability,
     environment: Environment,
-    /// Notified when a session that is not resident here is taken over or loses data.
-    directory: Recipient<StoredSessionChanged>,
+    /// Notified when a session is taken over or lost, in case it is evicted.
+    directory: Recipient<SessionDeparted>,
     health: Arc<StoreHealth>,
     /// Tracks the storage call in progress, so that sessions do not promise durability while the
     /// storage is unresponsive.
@@ -97,10 +89,10 @@ pub(crate) struct SessionStore {
 
     // The sessions whose writes are not staged, in the order in which `stage` checks them.
     /// Recently deleted sessions. Their writes are discarded, and reported as successful.
-    deleted: Tombstones,
-    /// Sessions recently taken over by other nodes. Their writes fail with `Fenced`, until this node
+    deleted: RecentSessions<()>,
+    /// Sessions that were recently taken over or lost. Their writes fail with that error, until this node
     /// acquires them again.
-    fenced: RecentSessions,
+    departed: RecentSessions<StorageError>,
     /// Sessions with a failed write. Appending would leave a gap, so their updates fail with the
     /// same error until they send a new checkpoint.
     sticky_errors: BTreeMap<SessionId, StorageError>,
@@ -108,12 +100,10 @@ pub(crate) struct SessionStore {
     // Sharing the storage with other nodes.
     /// Present if the storage is shared.
     lease: Option<Lease>,
-    /// Whether the data connection has changed since the last lease renewal by this actor, and so may
-    /// lead to a primary whose leases it has not seen.
-    is_connection_new: bool,
     verification: VerificationSchedule,
-    /// Sessions that their owners have recently released for this node.
-    offered: RecentSessions,
+    /// Whether the store was full at the previous renewal.
+    was_full: bool,
+    unsaved: BTreeMap<SessionId, UnsavedCopy>,
     names: Weak<Names>,
 }
 
@@ -124,24 +114,21 @@ struct OwnedSession {
     mailbox: WeakRecipient<PersistDone>,
 }
 
-/// Which commits are scheduled, so that no timer is set twice. The three are independent: new writes
-/// wait neither for a retry nor for the end of a quarantine.
+/// Which commits are scheduled, so that no timer is set twice. New writes do not wait for a retry.
 #[derive(Default)]
 struct Timers {
     /// The commit of new writes. Any commit clears this flag.
     is_commit_set: bool,
     /// The retry of the writes that a commit has left pending.
     is_retry_set: bool,
-    /// The commit at the earliest end of the quarantine.
-    is_quarantine_set: bool,
 }
 
 impl SessionStore {
     pub(crate) fn new(
-        storage: Box<dyn Storage>,
+        storage: Box<dyn SessionLog>,
         durability: Durability,
         environment: Environment,
-        directory: Recipient<StoredSessionChanged>,
+        directory: Recipient<SessionDeparted>,
         store_activity: StoreActivity,
         health: Arc<StoreHealth>,
         lease: Option<Lease>,
@@ -161,12 +148,12 @@ impl SessionStore {
             is_starting: false,
             unwritten: UnwrittenCheckpoints::default(),
             owned: BTreeMap::new(),
-            deleted: Tombstones::default(),
-            fenced: RecentSessions::new(MAX_FENCED),
+            deleted: RecentSessions::new(),
+            departed: RecentSessions::new(),
             sticky_errors: BTreeMap::new(),
-            is_connection_new: false,
             verification: VerificationSchedule::default(),
-            offered: RecentSessions::new(MAX_OFFERS),
+            was_full: false,
+            unsaved: BTreeMap::new(),
             names: Weak::new(),
         }
     }
@@ -175,6 +162,10 @@ impl SessionStore {
     /// `LeaseState` uses to track lease expiry.
     fn now(&self) -> Duration {
         self.environment.clock.now().since(Moment::default())
+    }
+
+    fn cluster(&mut self) -> Result<&mut dyn Cluster, StorageError> {
+        self.storage.cluster().ok_or_else(|| StorageError::new("the store is not shared"))
     }
 
     fn measure(&self, operation: StoreOperation, started: Duration, has_failed: bool) {
@@ -202,12 +193,11 @@ impl SessionStore {
         let environment = &self.environment;
         match error {
             StorageError::Fenced => environment.has_seeded_bug(SeededBug::ContinuesWithoutLease),
-            StorageError::DataLost => {
-                environment.has_seeded_bug(SeededBug::ContinuesWithoutLease)
-                    || environment.has_seeded_bug(SeededBug::IgnoresStoreDataLoss)
-            }
+            StorageError::Lost => environment.has_seeded_bug(SeededBug::IgnoresStoreDataLoss),
             StorageError::Failed(_) => self.health.continues_alone(environment),
-            StorageError::Partitioned(_) | StorageError::Full => false,
+            StorageError::Partitioned(_) | StorageError::NeedsCheckpoint | StorageError::Full => {
+                false
+            }
         }
     }
 
@@ -216,13 +206,6 @@ impl SessionStore {
         match self.sticky_errors.get(&session) {
             Some(error) if self.unwritten.is_waiting(session) => Err(error.clone()),
             _ => Ok(()),
-        }
-    }
-
-    fn close(&mut self) {
-        self.storage.close();
-        if let Some(lease) = &self.lease {
-            lease.release();
         }
     }
 }
@@ -247,7 +230,7 @@ impl Handler<ListPersistent> for SessionStore {
 
     fn handle(&mut self, message: ListPersistent, _: &mut Self::Context) -> Self::Result {
         let ListPersistent(tenant) = message;
-        self.storage.persistent_names(&tenant)
+        self.cluster()?.persistent_names(&tenant)
     }
 }
 
@@ -256,33 +239,12 @@ impl Handler<ListAllStored> for SessionStore {
 
     fn handle(&mut self, _: ListAllStored, ctx: &mut Self::Context) -> Self::Result {
         self.commit(ctx);
-        let mut sessions = self.storage.all_sessions()?;
+        let mut sessions = match self.storage.cluster() {
+            Some(cluster) => cluster.all_sessions()?,
+            None => self.storage.sessions()?,
+        };
         // These have ended, although the store has yet to delete them.
-        sessions.retain(|&session| !self.pending.has_first_deletion(session));
+        sessions.retain(|&session| !self.pending.has_deletion(session));
         Ok(sessions)
-    }
-}
-
-impl Handler<ReleaseAll> for SessionStore {
-    type Result = ();
-
-    fn handle(&mut self, _: ReleaseAll, ctx: &mut Self::Context) {
-        if self.storage.lease().is_some() {
-            // No later renewal would notice what the store has lost.
-            self.renew_lease(ctx);
-            self.retry_unwritten(ctx);
-            self.commit(ctx);
-            self.close();
-        }
-    }
-}
-
-impl Handler<CloseStore> for SessionStore {
-    type Result = usize;
-
-    fn handle(&mut self, _: CloseStore, ctx: &mut Self::Context) -> usize {
-        self.commit(ctx);
-        self.close();
-        self.sticky_errors.len() + self.pending.writes.len()
     }
 }

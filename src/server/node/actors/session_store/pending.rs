@@ -1,17 +1,16 @@
 //! The writes that are staged for the next commit, and the acknowledgments that sessions await.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use actix::Recipient;
 use weir_policy::ids::SessionId;
-use weir_policy::ownership::Ownership;
 use weir_session::messages::PersistDone;
 use weir_store::{StorageError, StorageWrite, WriteFailures};
 
 /// What the next commit writes and acknowledges.
 ///
-/// A commit normally takes everything. It leaves the deletions that have failed and, while
-/// ownership is in doubt, the updates and acknowledgments of the sessions without an error.
+/// A commit normally takes everything. It leaves the deletions that have failed, and the writes and
+/// acknowledgments of the new sessions whose names are not bound yet.
 #[derive(Default)]
 pub(super) struct PendingWrites {
     /// In the order in which they are to be written.
@@ -52,44 +51,35 @@ impl PendingWrites {
         self.acks.contains_key(&session)
     }
 
-    /// Returns whether the first deletion of `session`, as opposed to a repetition, is pending.
-    pub(super) fn has_first_deletion(&self, session: SessionId) -> bool {
+    pub(super) fn has_deletion(&self, session: SessionId) -> bool {
         self.writes.contains(&StorageWrite::Delete(session))
     }
 
-    pub(super) fn has_only_updates(&self) -> bool {
-        self.writes.iter().all(is_update)
+    pub(super) fn has_deletions(&self) -> bool {
+        self.writes.iter().any(StorageWrite::is_deletion)
     }
 
-    /// Takes the writes to commit now. While ownership is in doubt, the updates stay pending.
-    pub(super) fn take_batch(&mut self, ownership: Ownership) -> Vec<StorageWrite> {
-        let is_in_doubt = ownership == Ownership::InDoubt;
-        let writes = std::mem::take(&mut self.writes).into_iter();
-        let (deferred, batch): (Vec<_>, Vec<_>) =
-            writes.partition(|write| is_update(write) && is_in_doubt);
-        self.writes = deferred;
+    /// Discards the writes of `session`, except for its deletion.
+    pub(super) fn discard_records(&mut self, session: SessionId) {
+        self.writes.retain(|write| write.is_deletion() || write.session() != session);
+    }
+
+    /// Takes the writes to commit now, which are those of all sessions but the `held` ones.
+    pub(super) fn take_batch(&mut self, held: &BTreeSet<SessionId>) -> Vec<StorageWrite> {
         self.staged_bytes = 0;
-        batch
+        self.writes.extract_if(.., |write| !held.contains(&write.session())).collect()
     }
 
-    /// Takes the acknowledgments whose result is known. While ownership is in doubt, those are only
-    /// the failures.
-    pub(super) fn take_resolved_acks(
+    /// Takes the acknowledgments of the batch that was just committed.
+    pub(super) fn take_acks(
         &mut self,
-        ownership: Ownership,
+        held: &BTreeSet<SessionId>,
         sticky_errors: &WriteFailures,
     ) -> Vec<Ack> {
-        let mut resolved = Vec::new();
-        for (session, ack) in std::mem::take(&mut self.acks) {
-            match (sticky_errors.get(&session), ownership) {
-                (Some(error), _) => resolved.push(ack.resolve(Err(error.clone()))),
-                (None, Ownership::Confirmed) => resolved.push(ack.resolve(Ok(()))),
-                (None, Ownership::InDoubt) => {
-                    self.acks.insert(session, ack);
-                }
-            }
-        }
-        resolved
+        let resolve = |(session, ack): (SessionId, PendingAck)| {
+            ack.resolve(sticky_errors.get(&session).cloned().map_or(Ok(()), Err))
+        };
+        self.acks.extract_if(.., |session, _| !held.contains(session)).map(resolve).collect()
     }
 }
 

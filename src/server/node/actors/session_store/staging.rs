@@ -30,8 +30,11 @@ impl SessionStore {
             ack.resolve(Ok(())).send();
             return;
         }
-        if self.fenced.contains(session) {
-            ack.resolve(Err(StorageError::Fenced)).send();
+        if let Some(error) = self.departed.get(session).cloned() {
+            if let (StorageError::Lost, StoreWrite::Checkpoint(record)) = (&error, contents) {
+                self.save_copy(*record);
+            }
+            ack.resolve(Err(error)).send();
             return;
         }
 

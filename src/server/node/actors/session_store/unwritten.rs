@@ -1,7 +1,7 @@
 //! Checkpoints that a shared store has rejected.
 //!
-//! A resident session answers a failed write with a new checkpoint. One that was evicted for lack of
-//! memory cannot, and if the store has also lost its records, its last checkpoint is the only copy.
+//! A resident session answers a failed write with a new checkpoint. One that has left memory, for lack of
+//! room or in a drain, cannot. Its last checkpoint is retried for it.
 
 use std::collections::BTreeMap;
 
@@ -53,6 +53,16 @@ impl UnwrittenCheckpoints {
     /// Returns whether the session has left memory with a checkpoint that is not stored yet.
     pub(crate) fn is_waiting(&self, session: SessionId) -> bool {
         self.latest.get(&session).is_some_and(|entry| entry.close_marker.is_some())
+    }
+
+    /// Returns whether any such checkpoint has failed, and can be retried.
+    pub(crate) fn has_waiting(&self) -> bool {
+        self.latest.values().any(|entry| entry.checkpoint.is_some() && entry.close_marker.is_some())
+    }
+
+    /// Forgets a session. Returns its checkpoint if it has left memory.
+    pub(crate) fn take_waiting(&mut self, session: SessionId) -> Option<StorageWrite> {
+        self.latest.remove(&session).filter(|entry| entry.close_marker.is_some())?.checkpoint
     }
 
     /// Takes the writes of all such sessions, for another attempt.

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use weir_policy::access::Permission;
 use weir_policy::ids::SessionId;
-use weir_policy::names::{NameError, NameKey};
+use weir_policy::names::NameError;
 use weir_policy::request_memory::{MemoryError, Reservation};
 use weir_protocol::status::{SessionState, SessionStatus};
 use weir_protocol::storage::backup::{
@@ -30,7 +30,6 @@ impl Node {
     /// respond, because it may have sessions that the store lacks.
     pub async fn backup_manifest(&self) -> Result<BackupManifest, NodeError> {
         self.require(Permission::Admin)?;
-        self.await_complete_store().await?;
         let mut names = BTreeMap::new();
         if let Some(store) = &self.inner.store {
             let stored = store.address.send(ListAllStored).await??;
@@ -88,12 +87,8 @@ impl Node {
     /// Encodes a session on the blocking pool, and returns it with its reservation.
     pub(crate) async fn encode_export(
         &self,
-        mut record: SessionRecord,
+        record: SessionRecord,
     ) -> Result<(Vec<u8>, Reservation), NodeError> {
-        if let Some(name) = record.stream.name {
-            let key = NameKey { tenant: record.tenant.clone(), name };
-            record.stream.name = Some(Box::pin(self.current_name(record.session, key)).await?);
-        }
         let environment = &self.inner.environment;
         let header = BackupHeader::new(environment.clock.wall());
         let mut memory = self.reserve_for_export(record.checkpoint.encoding_bytes())?;

@@ -16,7 +16,7 @@ use weir_store::feed_log::FeedId;
 use weir_store::{StorageError, StoredSession};
 
 use crate::Node;
-use crate::messages::{IsInMemory, IsStoreComplete, ReadStored};
+use crate::messages::{IsInMemory, ReadStored};
 
 /// Memory for replaying the updates of a session, as a multiple of the size of its records.
 pub(super) const REPLAY_EXPANSION: u64 = 5;
@@ -66,14 +66,6 @@ impl Node {
         if self.inner.directory.send(IsInMemory(session)).await? {
             return Ok(None);
         }
-        let is_complete = store.address.send(IsStoreComplete).await?;
-        let stored = store.address.send(ReadStored(session)).await??;
-        if is_complete || stored.is_none() {
-            return Ok(stored);
-        }
-        // The store may have lost the lease or the takeover of a node that runs the session.
-        drop(stored);
-        self.await_complete_store().await?;
         Ok(store.address.send(ReadStored(session)).await??)
     }
 

@@ -10,9 +10,7 @@ use weir_session::error::NodeError;
 use weir_session::messages::DeleteStored;
 use weir_store::{AcquireOutcome, StorageError};
 
-use crate::messages::{
-    AcquireSession, DeleteLost, DeleteOutcome, DeleteSession, DeletionCause, FlushStore,
-};
+use crate::messages::{AcquireSession, DeleteOutcome, DeleteSession, FlushStore};
 use crate::{Node, StoreHandle};
 
 impl Node {
@@ -26,21 +24,16 @@ impl Node {
         session: SessionId,
         error: NodeError,
     ) -> NodeError {
+        let was_unbound = self.inner.names.unbound().contains(&session);
         let deleted = async {
             self.inner.directory.send(DeleteSession(session)).await?;
-            let flush = FlushStore { session, deletion: Some(DeletionCause::FailedCreation) };
+            let flush = FlushStore { session, is_deletion: true };
             self.flush_deletion(store, flush).await
         };
         let is_deleted = deleted.await == Ok(true);
-        // A full store has refused the checkpoint outright.
-        let is_certain = is_deleted || error == NodeError::Store(StorageError::Full);
+        // Nothing is written of a session without its name, and a full store refuses a checkpoint outright.
+        let is_certain = is_deleted || was_unbound || error == NodeError::Store(StorageError::Full);
         if is_certain { error } else { NodeError::CreationInDoubt }
-    }
-
-    /// Deletes a session if it is still being created. One that has its name, or that got it in a
-    /// takeover, may have clients.
-    pub(super) async fn abandon_local(&self, session: SessionId) -> Result<(), NodeError> {
-        if self.inner.names.is_new(session) { self.delete_local(session).await } else { Ok(()) }
     }
 
     /// Deletes a session. Starts over if the session is in transit, or has changed owners meanwhile.
@@ -49,14 +42,10 @@ impl Node {
             self.find_to_delete(session).await?;
         }
 
-        // Another node may own the session, and an acknowledged deletion must be final. No client
-        // knows a session that is still being created.
+        // Another node may own the session, and an acknowledged deletion must be final.
         let is_persisted = self.inner.index.get(session).is_none_or(|handle| handle.is_persisted);
-        let is_new = self.inner.names.is_new(session);
-        let cause = if is_new { DeletionCause::FailedCreation } else { DeletionCause::Request };
-        let needs_lease = is_persisted && !is_new;
         let check_lease = || {
-            if needs_lease && self.outdated_ms().is_some() {
+            if is_persisted && self.outdated_ms().is_some() {
                 Err(NodeError::LeaseExpired)
             } else {
                 Ok(())
@@ -85,7 +74,7 @@ impl Node {
                     }
                     // Delete the records now, because the session may take a while to do so itself.
                     let leaks = self.inner.environment.has_seeded_bug(SeededBug::LeaksRecords);
-                    let flush = FlushStore { session, deletion: (!leaks).then_some(cause) };
+                    let flush = FlushStore { session, is_deletion: !leaks };
                     // The session would not delete them at all if a shutdown overtook its end.
                     let needs_staging = store_to_flush.is_none() && is_persisted && !leaks;
                     if let Some(store) = self.inner.store.as_ref().filter(|_| needs_staging) {
@@ -102,17 +91,12 @@ impl Node {
                 DeleteOutcome::NotFound
                     if self.inner.store.as_ref().is_some_and(|store| store.is_shared) =>
                 {
-                    self.flush_deletion(store_to_flush, FlushStore { session, deletion: None })
+                    self.flush_deletion(store_to_flush, FlushStore { session, is_deletion: false })
                         .await?;
-                    match self.find_to_delete(session).await {
-                        Err(NodeError::UnknownSession(_)) if self.delete_lost(session).await? => {
-                            return Ok(());
-                        }
-                        found => found?,
-                    }
+                    self.find_to_delete(session).await?;
                 }
                 DeleteOutcome::NotFound => {
-                    self.flush_deletion(store_to_flush, FlushStore { session, deletion: None })
+                    self.flush_deletion(store_to_flush, FlushStore { session, is_deletion: false })
                         .await?;
                     return Err(NodeError::UnknownSession(session));
                 }
@@ -129,15 +113,6 @@ impl Node {
             Ok(_) | Err(NodeError::Overloaded(_)) => Ok(()),
             Err(NodeError::RestoreFailed { .. }) if self.can_delete_unreadable(session) => Ok(()),
             Err(error) => Err(error),
-        }
-    }
-
-    /// Deletes a session whose log the store has lost, so that backups succeed again. Returns
-    /// `false` for any other session, and unless the caller is an administrator.
-    async fn delete_lost(&self, session: SessionId) -> Result<bool, NodeError> {
-        match self.inner.store.as_ref().filter(|_| self.caller.can_access_all()) {
-            Some(store) => Ok(store.address.send(DeleteLost(session)).await??),
-            None => Ok(false),
         }
     }
 
@@ -164,7 +139,7 @@ impl Node {
             }
         };
 
-        let flush = FlushStore { session, deletion: Some(DeletionCause::Request) };
+        let flush = FlushStore { session, is_deletion: true };
         if !self.flush_deletion(Some(store), flush).await? {
             return Ok(false);
         }

@@ -39,6 +39,7 @@ impl Node {
     pub(crate) async fn request_local(&self, session: SessionId, request: SessionRequest) -> Reply {
         self.require(request.required_permission())?;
         let _slot = self.link_slot(session, &request)?;
+        self.await_creation(session).await;
         if self.at_least.is_some() && request.is_immediate_read() {
             self.find_at_version(session).await?;
         }
@@ -91,12 +92,6 @@ impl Node {
                 self.delete_local(session).await?;
                 Response::Deleted
             }
-            SessionRequest::BindName => self.bind_or_abandon(session).await?,
-            SessionRequest::Abandon => {
-                Box::pin(self.status_local(session)).await?;
-                Box::pin(self.abandon_local(session)).await?;
-                Response::Deleted
-            }
             SessionRequest::DescribeToAgent => {
                 let joined = Box::pin(self.describe_to_agent(session)).await?;
                 Response::Joined(Box::new(joined))
@@ -132,17 +127,6 @@ impl Node {
         let span =
             self.origin.as_ref().and_then(|origin| origin.span).filter(|_| !updates.is_empty());
         handle.apply_updates(updates, span).await
-    }
-
-    /// Binds the name of a new session, and abandons the session if that fails.
-    async fn bind_or_abandon(&self, session: SessionId) -> Reply {
-        Box::pin(self.status_local(session)).await?;
-        let bound = Box::pin(self.bind_local(session)).await;
-        if bound.is_err() {
-            // The store may have the binding, so a client could join before `Abandon` arrives.
-            let _ = Box::pin(self.abandon_local(session)).await;
-        }
-        Ok(Response::Binding(Some(bound?)))
     }
 
     async fn query_local(&self, session: SessionId, query: Query) -> QueryReply {

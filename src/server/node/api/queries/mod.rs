@@ -7,7 +7,7 @@ mod local;
 
 use std::time::Duration;
 
-use weir_policy::ids::{SessionId, SystemVersion};
+use weir_policy::ids::{SessionId, SessionName, SystemVersion};
 use weir_policy::names::Binding;
 use weir_policy::residuals::ResidualHistory;
 use weir_protocol::agents::JoinedSession;
@@ -214,13 +214,13 @@ impl Node {
         }
     }
 
-    /// Sends a query about a session's name to its owner.
-    pub(crate) async fn query_binding(
+    /// Asks a session's owner whether it has `name`, and returns the binding if so.
+    pub(crate) async fn confirm_name(
         &self,
         session: SessionId,
-        request: SessionRequest,
+        name: SessionName,
     ) -> Result<Option<Binding>, NodeError> {
-        Ok(response!(self, session, request => Binding))
+        Ok(response!(self, session, SessionRequest::ConfirmName(name) => Binding))
     }
 
     /// Stops a session if it is running, and deletes it.

@@ -16,7 +16,7 @@ pub use error::BackupError;
 pub use file::{BACKUP_VERSION, BackupHeader, BackupReader, BackupWriter, from_export, to_export};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-pub use session::{decode_session, encode_session};
+pub use session::{decode_session, encode_copy, encode_session};
 use weir_policy::access::Tenant;
 use weir_policy::ids::{SessionId, SessionName};
 

@@ -14,6 +14,7 @@ use weir_solver::CsrMatrix;
 use weir_solver::advanced::RoundingErrors;
 
 use super::error::BackupError;
+use super::file::{BackupHeader, to_export};
 use super::history::{BackupKeys, BackupReports};
 use super::members::{BackupMember, decode_members, encode_members};
 use super::network::BackupNetwork;
@@ -78,6 +79,13 @@ pub fn encode_session(
     let session = BackupSession::new(record);
     memory.shrink_to(memory.bytes().saturating_sub(freed));
     to_reserved_vec(&session, memory)
+}
+
+/// Returns the export of a session that the store has lost. It is the only copy, so no budget limits it.
+pub fn encode_copy(header: &BackupHeader, record: SessionRecord) -> Vec<u8> {
+    let line =
+        serde_json::to_vec(&BackupSession::new(record)).expect("a session has only string keys");
+    to_export(header, &line)
 }
 
 /// Decodes and validates a session. Building its solver validates the values of its system.

@@ -60,8 +60,8 @@ pub enum EndReason {
     Evicted,
     /// Another node has taken over the session.
     Moved,
-    /// The session was on another node and no longer exists on any node. The `end` frame repeats
-    /// the previous `sequence`.
+    /// The store has lost durable updates of the session, or no node has the session any more. In the
+    /// second case, the `end` frame repeats the previous `sequence`.
     Lost,
     /// A client deleted the session.
     Deleted,
@@ -128,8 +128,8 @@ impl EndReason {
             Self::Evicted => "the session was evicted to the store; reconnect to restore it",
             Self::Moved => "another node took over the session; reconnect through any node",
             Self::Lost => {
-                "the session ended while it was unreachable, or was lost with its node; open a \
-                 new session"
+                "the session ended while it was unreachable, or was lost with its node or by the \
+                 store; restore it, or open a new session"
             }
             Self::Deleted => "the session was deleted; open a new session to continue",
             Self::SubscriberDisconnected => {

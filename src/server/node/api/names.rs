@@ -1,34 +1,27 @@
 //! Resolving, listing and deleting sessions by name.
 
-mod conflicts;
-
 use std::sync::Arc;
 use std::time::Duration;
 
 use actix::Addr;
-use weir_policy::access::{Caller, Permission};
+use weir_policy::access::{Caller, Permission, Tenant};
 use weir_policy::ids::{SessionId, SessionName};
-use weir_policy::names::{Binding, NO_TOKEN, NameChange, NameError, NameKey};
+use weir_policy::names::{Binding, NameChange, NameError, NameKey};
 use weir_protocol::status::{SessionState, StoredSessionStatus};
+use weir_protocol::stream::options::StreamOptions;
 use weir_session::error::NodeError;
 use weir_store::StorageError;
-use weir_swarm::message::SessionRequest;
 
 use crate::Node;
 use crate::actors::session_store::SessionStore;
-use crate::messages::{GetEvictedStatus, IsStoreComplete, ListPersistent, NameLookup};
-use crate::name_registry::{MaintainNames, NameState, OwnedName};
-use crate::restore::{POLL_INTERVAL, TAKEOVER_TIMEOUT};
+use crate::messages::{GetEvictedStatus, ListPersistent};
+use crate::name_registry::{MaintainNames, NameState};
+use crate::restore::TAKEOVER_TIMEOUT;
 
 /// Minimum number of lease periods for which an unused route or name stays cached.
 const CACHE_LEASES: u32 = 20;
 /// Time after which a request stops waiting for the store, and uses a cached name if it has one.
 const STORE_TIMEOUT: Duration = Duration::from_secs(2);
-
-/// Returns the error of a creation that must be repeated, because the session that it was to join is gone.
-pub(super) fn lost_meanwhile() -> NodeError {
-    StorageError::new("the session of that name was lost meanwhile").into()
-}
 
 impl Node {
     /// Returns the internal ID of the session that has `name` in the caller's tenant. Reads a shared
@@ -107,30 +100,24 @@ impl Node {
     /// Returns the binding of a name. Falls back to the cache while a shared store is unavailable.
     pub(crate) async fn find_binding(&self, key: &NameKey) -> Result<Option<Binding>, NodeError> {
         let names = &self.inner.names;
-        let Some(store) = self.inner.store.as_ref().filter(|store| store.is_shared) else {
+        if self.shared_store().is_none() {
             if names.cached(key).is_none() {
                 self.identify_stored(key.name).await?;
             }
             return Ok(names.cached(key));
-        };
+        }
 
         // A draining node has handed its sessions over, although they are still resident.
         let is_draining = self.inner.relay.as_ref().is_some_and(|relay| relay.is_draining());
         let cached = names.cached(key).filter(|_| !is_draining);
         let resident = cached.filter(|binding| self.inner.index.get(binding.session).is_some());
         let confirmed = resident.and_then(|binding| self.confirm_local(binding.session, key.name));
-        if let Some(binding) = confirmed
-            && names.is_verified_after(store.health.resets())
-        {
-            return Ok(Some(binding));
+        if confirmed.is_some() {
+            return Ok(confirmed);
         }
 
         let timeout = if cached.is_some() { STORE_TIMEOUT } else { TAKEOVER_TIMEOUT };
-        match Box::pin(self.within(timeout, self.read_binding(key))).await {
-            Ok(None) => {
-                names.forget_cached(key);
-                Ok(None)
-            }
+        match Box::pin(self.within(timeout, names.apply(key, None))).await {
             // Other nodes may have given up on this node's session, and created the name again.
             Err(_) if resident.is_some() && self.outdated_ms().is_some() => {
                 Err(NodeError::LeaseExpired)
@@ -143,86 +130,34 @@ impl Node {
         }
     }
 
-    /// Reads a binding from the shared store. While the store is incomplete, waits unless the session's
-    /// owner confirms the binding.
-    async fn read_binding(&self, key: &NameKey) -> Result<Option<Binding>, NodeError> {
-        loop {
-            let NameLookup { binding, is_final } = self.inner.names.apply(key, None).await?;
-            if is_final {
-                return Ok(binding);
-            }
-            if let Some(found) = binding
-                && self.is_confirmed(key, found).await
-            {
-                return Ok(binding);
-            }
-            self.inner.environment.clock.sleep(POLL_INTERVAL).await;
-        }
-    }
-
     /// Asks the owner of the session in `binding` whether the session still has the name in `key`.
     async fn is_confirmed(&self, key: &NameKey, binding: Binding) -> bool {
         // The caller need not have the permission to read.
         let node = self.for_caller(Caller::anonymous()).at_least(None);
-        let query = SessionRequest::ConfirmName(key.name);
-        matches!(Box::pin(node.query_binding(binding.session, query)).await, Ok(Some(_)))
+        matches!(Box::pin(node.confirm_name(binding.session, key.name)).await, Ok(Some(_)))
     }
 
     /// Returns the binding of one of this node's sessions if it still has `name`. No other session gets
-    /// the name of a session whose owner has a lease, whatever the store has lost.
+    /// the name of a session whose owner has a lease.
     pub(crate) fn confirm_local(&self, session: SessionId, name: SessionName) -> Option<Binding> {
         self.inner.names.confirmed(session, name).filter(|_| self.outdated_ms().is_none())
     }
 
-    /// Binds the name of a new session of this node, once the store is complete. Returns the binding
-    /// that the name then has.
-    pub(crate) async fn bind_local(&self, session: SessionId) -> Result<Binding, NodeError> {
-        let names = &self.inner.names;
-        let bind = async {
-            loop {
-                let OwnedName { key, binding, state } =
-                    names.owned(session).ok_or(NodeError::UnknownSession(session))?;
-                if state == NameState::Bound && binding.token != NO_TOKEN {
-                    return Ok(binding);
-                }
-                let lookup = names.apply(&key, Some(NameChange::Bind { binding })).await?;
-                if let Some(bound) = lookup.binding.filter(|_| lookup.is_final) {
-                    return Ok(bound);
-                }
-                self.inner.environment.clock.sleep(POLL_INTERVAL).await;
-            }
-        };
-        self.within(TAKEOVER_TIMEOUT, bind).await
-    }
-
-    /// Makes sure that a binding in a shared store has a token, so that no earlier session can return
-    /// and take its name.
-    pub(crate) async fn require_token(&self, binding: Binding) -> Result<(), NodeError> {
-        if binding.token != NO_TOKEN || self.shared_store().is_none() {
-            return Ok(());
-        }
-
-        let bound = Box::pin(self.query_binding(binding.session, SessionRequest::BindName)).await;
-        match bound {
-            Ok(Some(bound)) if bound.session == binding.session => Ok(()),
-            Err(error) if !error.is_gone() => Err(error),
-            Ok(_) | Err(_) => Err(lost_meanwhile()),
-        }
-    }
-
-    /// Frees a name if `session`, to which it is bound, no longer exists. Returns whether it did.
-    pub(crate) async fn release_if_gone(
+    /// Binds the name of a session that is being restored, unless this node knows it to be bound.
+    ///
+    /// A standalone node rebuilds its names like this. In a shared store, the name of a stored session is
+    /// free only if it has expired. If another session has it by now, this one has only its internal ID.
+    pub(crate) async fn restore_name(
         &self,
-        key: &NameKey,
         session: SessionId,
-    ) -> Result<bool, NodeError> {
-        match self.status(session).await {
-            Ok(_) => Ok(false),
-            Err(NodeError::UnknownSession(_)) => {
-                self.inner.names.apply(key, Some(NameChange::Release(session))).await?;
-                Ok(true)
-            }
-            Err(error) => Err(error),
+        tenant: &Tenant,
+        stream: &StreamOptions,
+    ) {
+        let names = &self.inner.names;
+        let name = names.adopt(session, tenant, stream, NameState::Unconfirmed);
+        if let Some(name) = name.filter(|name| name.state == NameState::Unconfirmed) {
+            // After a failure, requests read the name from the store.
+            let _ = names.apply(&name.key, Some(NameChange::Bind(name.binding))).await;
         }
     }
 
@@ -262,18 +197,6 @@ impl Node {
             let _ = self.within(STORE_TIMEOUT, release).await;
         }
         deleted
-    }
-
-    /// Waits until the nodes have repaired what a shared store may have lost.
-    pub(crate) async fn await_complete_store(&self) -> Result<(), NodeError> {
-        let Some(store) = self.shared_store() else { return Ok(()) };
-        let complete = async {
-            while !store.send(IsStoreComplete).await? {
-                self.inner.environment.clock.sleep(POLL_INTERVAL).await;
-            }
-            Ok(())
-        };
-        self.within(TAKEOVER_TIMEOUT, complete).await
     }
 
     fn shared_store(&self) -> Option<&Addr<SessionStore>> {

@@ -1,0 +1,77 @@
+//! The end of this node's ownership of a session, because another node has taken it over or the store has
+//! lost it.
+//!
+//! A lost session is never written to the store again. Its last checkpoint is saved as an export instead,
+//! which an operator can restore. A resident session sends that checkpoint when it learns of the loss. An
+//! evicted one has none.
+
+use weir_policy::ids::SessionId;
+use weir_protocol::storage::backup::{BackupHeader, encode_copy};
+use weir_protocol::storage::record::SessionRecord;
+use weir_runtime::event::Event;
+use weir_store::StorageError;
+
+use super::SessionStore;
+use crate::messages::SessionDeparted;
+
+/// The export of a lost session, until it is saved.
+pub(super) struct UnsavedCopy {
+    export: Vec<u8>,
+    has_failed: bool,
+}
+
+impl SessionStore {
+    /// Gives up the sessions whose writes have shown that this node no longer owns them.
+    pub(super) fn give_up_failed(&mut self) {
+        let ended = self.sticky_errors.extract_if(.., |_, error| error.ends_ownership());
+        for (session, error) in Vec::from_iter(ended) {
+            self.give_up(session, error);
+        }
+    }
+
+    /// Stops writing `session`. The storage would reject its writes and appear to fail permanently or, if
+    /// the session returned to this node, append them to a later epoch.
+    pub(super) fn give_up(&mut self, session: SessionId, error: StorageError) {
+        let last_checkpoint = self.unwritten.take_waiting(session);
+        if error == StorageError::Lost {
+            self.environment.recorder.record(Event::SessionLost { session });
+            // The store may have lost other sessions too.
+            self.verification.is_due = true;
+            if let Some(checkpoint) = last_checkpoint {
+                let record = SessionRecord::from_bytes(session, checkpoint.record());
+                self.save_copy(record.expect("this process has encoded the record"));
+            }
+        }
+
+        self.sticky_errors.remove(&session);
+        self.owned.remove(&session);
+        self.pending.discard_records(session);
+        self.departed.insert(session, error);
+        self.directory.do_send(SessionDeparted(session));
+    }
+
+    pub(super) fn save_copy(&mut self, record: SessionRecord) {
+        let session = record.session;
+        let export = encode_copy(&BackupHeader::new(self.environment.clock.wall()), record);
+        self.unsaved.insert(session, UnsavedCopy { export, has_failed: false });
+        self.save_copies();
+    }
+
+    /// Saves the copies of lost sessions. One that fails is reported once, and stays for the next attempt.
+    pub(super) fn save_copies(&mut self) {
+        let Some(cluster) = self.storage.cluster() else { return };
+        let recorder = &self.environment.recorder;
+        self.unsaved.retain(|&session, copy| match cluster.save_copy(session, &copy.export) {
+            Ok(location) => {
+                recorder.record(Event::CopySaved { session, location });
+                false
+            }
+            Err(error) => {
+                if !std::mem::replace(&mut copy.has_failed, true) {
+                    recorder.record(Event::CopyFailed { session, error: error.to_string() });
+                }
+                true
+            }
+        });
+    }
+}

@@ -1,0 +1,21 @@
+-- Replaces a session with a marker that expires. A session that Redis lacks gets the marker too, which
+-- fences a first checkpoint that is still on its way.
+
+-- Who may be the stored owner: one process, or any process at an address. The second is for a session that
+-- an earlier run of the caller has left. Both are empty to mark only a missing session.
+local owner, address, time_to_live = ARGV[1], ARGV[2], ARGV[3]
+
+if stored and stored.is_deleted then
+  return APPLIED
+end
+if stored then
+  local is_permitted = stored.owner ~= '' and (stored.owner == owner or stored.owner:match('^%S+') == address)
+  if not is_permitted then
+    return current_state()
+  end
+end
+
+redis.call('UNLINK', state_key, log_key)
+redis.call('HSET', state_key, 'epoch', 0, 'owner', 'deleted', 'sequence', 0)
+redis.call('PEXPIRE', state_key, time_to_live)
+return APPLIED

@@ -1,0 +1,29 @@
+//! The Lua scripts, each of which Redis runs atomically. The files of this folder explain them.
+
+use std::sync::LazyLock;
+
+/// Defines a script that consists of the given files.
+macro_rules! scripts {
+    ($($name:ident: $($file:literal),+;)*) => {
+        $(pub(super) static $name: LazyLock<String> =
+            LazyLock::new(|| without_comments(concat!($(include_str!($file)),+)));)*
+    };
+}
+
+scripts! {
+    STATE: "session.lua", "state.lua";
+    STAGE: "stage.lua";
+    COMMIT: "session.lua", "commit.lua";
+    CONFIRM: "session.lua", "confirm.lua";
+    START_EPOCH: "session.lua", "start_epoch.lua";
+    READ_LOG: "session.lua", "read_log.lua";
+    STOP: "session.lua", "stop.lua";
+    DELETE: "session.lua", "delete.lua";
+    NAME: "name.lua";
+}
+
+/// Removes the comments and the indentation, because each call sends its script, and Redis hashes it.
+fn without_comments(source: &str) -> String {
+    let lines = source.lines().map(str::trim);
+    Vec::from_iter(lines.filter(|line| !line.is_empty() && !line.starts_with("--"))).join("\n")
+}

@@ -1,0 +1,3 @@
+-- Reads the state of a session.
+
+return current_state()
