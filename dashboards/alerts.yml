@@ -89,6 +89,16 @@ groups:
           description: "{{ $labels.instance }} cannot persist updates or renew its lease."
           runbook: docs/operations/runbook.md#weirstorefailing-store_failing
 
+      # A node does not start with these settings, so they have changed or a failover has brought them.
+      - alert: WeirStoreUnsafe
+        expr: weir_store_unsafe == 1
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: Redis can lose acknowledged writes
+          description: "{{ $labels.instance }} has found unsafe settings in Redis. `weir status` says what to change."
+          runbook: docs/operations/runbook.md#weirstoreunsafe-store_unsafe
+
       - alert: WeirQuorumLost
         expr: weir_sessions_without_quorum > 0
         for: 5m

@@ -240,6 +240,25 @@ tests:
           - {value: 1, labels: 'ALERTS{alertstate="firing", alertname="WeirStoreFailing", job="weir", instance="a", severity="critical"}'}
           - {value: 1, labels: 'ALERTS{alertstate="firing", alertname="WeirStoreFailing", job="weir", instance="b", severity="critical"}'}
 
+  - name: WeirStoreUnsafe fires for unsafe settings that stay
+    interval: 1m
+    input_series:
+      - {series: 'weir_store_unsafe{job="weir", instance="a"}', values: 0 1x29}
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing", alertname="WeirStoreUnsafe"}
+        eval_time: 3m
+        exp_samples:
+          - {value: 1, labels: 'ALERTS{alertstate="firing", alertname="WeirStoreUnsafe", job="weir", instance="a", severity="critical"}'}
+
+  - name: WeirStoreUnsafe does not fire while a setting is being changed
+    interval: 1m
+    input_series:
+      - {series: 'weir_store_unsafe{job="weir", instance="a"}', values: 0 1 0x28}
+    promql_expr_test:
+      - expr: count_over_time(ALERTS{alertstate="firing", alertname="WeirStoreUnsafe"}[1h])
+        eval_time: 30m
+        exp_samples: []
+
   - name: WeirStoreFailing does not fire for a brief outage
     interval: 1m
     input_series:

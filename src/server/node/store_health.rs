@@ -33,6 +33,8 @@ pub(crate) struct StoreHealth {
     membership: Mutex<Option<Membership>>,
     /// Whether the last lease renewal found the store full.
     is_full: AtomicBool,
+    /// Whether it found settings that can lose acknowledged writes.
+    is_unsafe: AtomicBool,
     /// The sessions whose last write has failed.
     failed_writes: Mutex<WriteFailures>,
 }
@@ -106,6 +108,11 @@ impl StoreHealth {
     /// Returns whether the last lease renewal found the store full.
     pub(crate) fn is_full(&self) -> bool {
         self.is_full.load(Ordering::Relaxed)
+    }
+
+    /// Returns whether the last lease renewal found settings that can lose acknowledged writes.
+    pub(crate) fn is_unsafe(&self) -> bool {
+        self.is_unsafe.load(Ordering::Relaxed)
     }
 
     /// Returns the cluster membership, or `None` if the storage is not shared.
@@ -183,6 +190,7 @@ impl StoreHealth {
             was_held,
             was_erased,
             is_full,
+            is_unsafe,
             warnings,
         } = renewal;
         let [sent, received] =
@@ -192,6 +200,11 @@ impl StoreHealth {
         self.update(recorder, |failures| failures.full = is_full.then_some(StorageError::Full));
         if was_erased {
             recorder.record(Event::StoreErased);
+        }
+        match (self.is_unsafe.swap(is_unsafe, Ordering::Relaxed), is_unsafe) {
+            (false, true) => recorder.record(Event::StoreUnsafe { reason: warnings.join("; ") }),
+            (true, false) => recorder.record(Event::StoreSafe),
+            (false, false) | (true, true) => {}
         }
 
         let mut membership = self.lock();

@@ -152,6 +152,11 @@ pub enum Event {
         error: String,
     },
     StoreRecovered,
+    /// The store's settings can lose acknowledged writes, until `StoreSafe`.
+    StoreUnsafe {
+        reason: String,
+    },
+    StoreSafe,
     /// This node serves none of its persisted sessions until `LeaseRegained`.
     LeaseExpired,
     LeaseRegained,
@@ -326,6 +331,8 @@ impl Event {
             | Self::TlsCertificateChecked { .. }
             | Self::StoreFailing { .. }
             | Self::StoreRecovered
+            | Self::StoreUnsafe { .. }
+            | Self::StoreSafe
             | Self::DrainStarted { .. }
             | Self::LinkRejected { .. }
             | Self::LedgerFailed { .. }
@@ -406,6 +413,8 @@ impl fmt::Display for Event {
             Self::TlsCertificateChecked { expires_at } => write!(f, "tls_expiry {expires_at}"),
             Self::StoreFailing { error } => write!(f, "store_failing {error}"),
             Self::StoreRecovered => write!(f, "store_recovered"),
+            Self::StoreUnsafe { reason } => write!(f, "store_unsafe {reason}"),
+            Self::StoreSafe => write!(f, "store_safe"),
             Self::LeaseExpired => write!(f, "lease_expired"),
             Self::StoreErased => write!(f, "store_erased"),
             Self::LeaseRegained => write!(f, "lease_regained"),

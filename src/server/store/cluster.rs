@@ -133,6 +133,9 @@ pub struct LeaseRenewal {
     pub was_erased: bool,
     /// Whether the store rejects new data for lack of memory.
     pub is_full: bool,
+    /// Whether the store's settings can lose acknowledged writes, although the operator has not accepted
+    /// that. The warnings then say what to change.
+    pub is_unsafe: bool,
     /// Warnings for the operator about the store's configuration.
     pub warnings: Vec<String>,
 }

@@ -55,6 +55,7 @@ const STORE_ERASED: Kind = Kind::one_off("store_erased", "The store has lost all
 const SLOW_ITERATION: Kind =
     Kind::one_off("slow_iteration", "An iteration was unusually slow").warning();
 const STORE_FAILING: Kind = Kind::condition("store_failing", "The store is failing");
+const STORE_UNSAFE: Kind = Kind::condition("store_unsafe", "Redis can lose acknowledged writes");
 const QUORUM_LOST: Kind = Kind::condition("quorum_lost", "Solutions cannot be certified");
 const CERTIFICATE_EXPIRING: Kind =
     Kind::condition("tls_certificate_expiring", "The TLS certificate expires soon").warning();
@@ -121,6 +122,8 @@ impl Alerts {
             Event::SlowIteration { .. } => raise(SLOW_ITERATION),
             Event::StoreFailing { .. } => raise(STORE_FAILING),
             Event::StoreRecovered => resolve(STORE_FAILING),
+            Event::StoreUnsafe { .. } => raise(STORE_UNSAFE),
+            Event::StoreSafe => resolve(STORE_UNSAFE),
             Event::Measured(Measurement::StoreCall { has_failed: true, .. }) => {
                 self.count_repeat(STORE_FAILING);
             }

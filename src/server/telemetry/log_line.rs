@@ -12,6 +12,7 @@ pub(crate) fn classify(event: &Event) -> Option<(Level, &'static str)> {
         Event::QuantumFailed { .. } | Event::SetupFailed { .. } => (Level::ERROR, "worker_panic"),
         Event::RestoreFailed { .. } => (Level::ERROR, "restore_failed"),
         Event::StoreFailing { .. } => (Level::ERROR, "store_failing"),
+        Event::StoreUnsafe { .. } => (Level::ERROR, "store_unsafe"),
         Event::DurabilityLost { .. } => (Level::ERROR, "durability_lost"),
         Event::LedgerFailed { .. } => (Level::ERROR, "ledger_failed"),
         Event::ReplicaMismatch { .. } => (Level::ERROR, "replica_mismatch"),
@@ -45,6 +46,7 @@ pub(crate) fn classify(event: &Event) -> Option<(Level, &'static str)> {
         Event::SessionRestored { .. } => (Level::INFO, "session_restored"),
         Event::SessionRemoved { .. } => (Level::INFO, "session_removed"),
         Event::StoreRecovered => (Level::INFO, "store_recovered"),
+        Event::StoreSafe => (Level::INFO, "store_safe"),
         Event::QuorumRecovered { .. } => (Level::INFO, "quorum_recovered"),
         Event::PeerFound { .. } => (Level::INFO, "peer_found"),
         Event::DrainStarted { .. } => (Level::INFO, "drain_started"),
@@ -99,6 +101,8 @@ pub(crate) fn message(event: &Event) -> String {
         Event::RestoreFailed { error, .. } => format!("cannot restore the session: {error}"),
         Event::StoreFailing { error } => format!("cannot use the store: {error}"),
         Event::StoreRecovered => "the store works again".to_owned(),
+        Event::StoreUnsafe { reason } => reason.clone(),
+        Event::StoreSafe => "the settings of Redis are safe again".to_owned(),
         Event::DurabilityLost { error, .. } => format!("cannot persist the session: {error}"),
         Event::LedgerFailed { error } => format!("cannot write the validator's ledger: {error}"),
         Event::ReplicaMismatch { version, .. } => {
@@ -198,6 +202,7 @@ pub(crate) fn hint(event: &Event) -> Option<&'static str> {
         Event::SessionLost { .. } | Event::StoreErased => {
             "restore the copies that `copy_saved` names, and other sessions from a backup"
         }
+        Event::StoreUnsafe { .. } => "correct the settings, because no node can start until then",
         Event::CopySaved { .. } => {
             "delete what remains of the session, and pass this file to `weir restore`"
         }

@@ -71,6 +71,7 @@ impl Node {
         let store = self.inner.store.as_ref().map(|store| StoreStatus {
             durability: store.durability.as_str(),
             failing: store.health.is_failing() || self.outdated_ms().is_some(),
+            unsafe_settings: store.health.is_unsafe(),
             unreadable_sessions: store.unreadable.count(),
             damaged_feeds: self.inner.feeds.damaged_feeds(),
             restored_sessions: store.restored.load(Ordering::Relaxed),

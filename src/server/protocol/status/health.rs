@@ -49,8 +49,8 @@ pub struct Health {
 #[serde(rename_all = "snake_case")]
 pub enum HealthStatus {
     Ok,
-    /// The server accepts sessions, but the store is failing, or holds unreadable sessions or damaged
-    /// feeds.
+    /// The server accepts sessions, but the store is failing, has unsafe settings, or holds unreadable
+    /// sessions or damaged feeds.
     Degraded,
     /// The server's lease has expired, so it serves none of its persisted sessions.
     LeaseExpired,
@@ -66,7 +66,10 @@ impl Health {
     /// Creates the detailed response. `outdated_ms` is the time since the node's lease expired.
     pub fn new(node: NodeStatus, outdated_ms: Option<u32>) -> Self {
         let is_degraded = |store: &StoreStatus| {
-            store.failing || store.unreadable_sessions > 0 || !store.damaged_feeds.is_empty()
+            store.failing
+                || store.unsafe_settings
+                || store.unreadable_sessions > 0
+                || !store.damaged_feeds.is_empty()
         };
         let status = if node.draining {
             HealthStatus::Draining
@@ -90,6 +93,10 @@ pub struct StoreStatus {
     pub durability: &'static str,
     /// Whether the latest write or lease renewal failed or hangs, or the node's lease has expired.
     pub failing: bool,
+    /// Whether the settings of Redis have changed, so that it can lose acknowledged writes. `warnings`
+    /// says what to correct.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub unsafe_settings: bool,
     /// Number of persisted sessions that could not be restored. Their data is left untouched in the
     /// store.
     pub unreadable_sessions: usize,

@@ -8,21 +8,12 @@ use ::redis::Cmd;
 
 use super::connection::{RedisConnection, parse_reply, script};
 use super::leases::Nodes;
+use super::scripts::FORMAT;
 use crate::StorageError;
 use crate::layout::REDIS_LAYOUTS;
 
 /// Timeout for probing whether another server is running at this node's address.
 const HEALTH_CHECK_TIMEOUT: Duration = Duration::from_millis(500);
-
-/// Returns the store's layout. It is first set to `ARGV[1]` if there is none, or if it is `ARGV[2]`.
-/// The deletion lets that succeed even if Redis is full.
-const FORMAT: &str = "
-local found = redis.call('GET', KEYS[1])
-if found and found ~= ARGV[2] then return found end
-redis.call('DEL', KEYS[1])
-redis.call('SET', KEYS[1], ARGV[1])
-return ARGV[1]
-";
 
 /// Marks the store with the current layout. Fails if this version cannot open it, or if a node of an
 /// earlier version still uses it, which could not take over the sessions of this one.
@@ -46,7 +37,7 @@ pub(super) fn check_store_format(connection: &mut RedisConnection) -> Result<(),
 }
 
 fn mark_command(replaced: &str) -> Cmd {
-    let mut command = script(FORMAT, &["weir:format".to_owned()]);
+    let mut command = script(&FORMAT, &["weir:format".to_owned()]);
     command.arg(REDIS_LAYOUTS.current()).arg(replaced);
     command
 }

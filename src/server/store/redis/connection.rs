@@ -8,13 +8,14 @@ use std::io;
 use std::sync::{Arc, LazyLock, mpsc};
 use std::time::Duration;
 
+use ::redis::cluster_routing::{Route, SingleNodeRoutingInfo, SlotAddr};
 use ::redis::{Arg, Cmd, FromRedisValue, Pipeline, RedisError, RedisResult, Value, cmd};
 use futures_util::FutureExt;
-use futures_util::future::join_all;
+use futures_util::future::{join_all, try_join_all};
 use tokio::runtime::{Builder, Handle};
 
 use super::endpoint::{Endpoint, Link, Transport};
-use super::server_info::DurabilitySettings;
+use super::scripts::WAIT_MARKER;
 use super::url::{RedisUrl, missing_replicas};
 use crate::StorageError;
 use weir_runtime::clock::Clock;
@@ -32,6 +33,13 @@ pub(crate) const ROUND_TRIP_BYTES: usize = 512 << 10;
 const TIMEOUT_COOLDOWN: Duration = Duration::from_secs(1);
 
 pub(crate) type Reply = Result<Value, StorageError>;
+
+/// Commands for the primary that has `key`. The first one uses that key, so that a former primary of a Redis
+/// Cluster redirects them all.
+pub(crate) struct KeyedPipeline {
+    pub key: String,
+    pub commands: Vec<Cmd>,
+}
 
 /// A Redis connection that connects on demand, and again after a failure or a failover.
 pub(crate) struct RedisConnection {
@@ -72,11 +80,11 @@ impl Wait {
 }
 
 impl RedisConnection {
-    /// Checks the deployment at `url`, and returns a connection with its settings.
+    /// Checks the deployment at `url`, and returns a connection to it.
     ///
     /// # Errors
     /// Fails if Redis is unreachable or unsupported, or if the URL of a cluster lacks `replicas`.
-    pub(crate) fn open(url: RedisUrl) -> Result<(Self, DurabilitySettings), StorageError> {
+    pub(crate) fn open(url: RedisUrl) -> Result<Self, StorageError> {
         // This fails harmlessly if a crypto provider is already installed.
         let _ = rustls::crypto::ring::default_provider().install_default();
         let (endpoint, info) = block_on(Endpoint::discover(url)).map_err(to_storage_error)?;
@@ -84,18 +92,7 @@ impl RedisConnection {
         if endpoint.is_cluster && endpoint.url.replicas.is_none() {
             return Err(missing_replicas("Redis Cluster"));
         }
-        let connection = Self::new(endpoint);
-
-        // Managed services disable `CONFIG`.
-        let policy = connection.duplicate().query(cmd("CONFIG").arg("GET").arg("appendfsync"));
-        let policy = policy.and_then(parse_reply::<(String, String)>);
-        let syncs_every_write = policy.ok().map(|(_, value)| value == "always");
-        let settings = DurabilitySettings {
-            replicas: connection.replicas(),
-            syncs_every_write,
-            known_replicas: 0,
-        };
-        Ok((connection, settings))
+        Ok(Self::new(endpoint))
     }
 
     fn new(endpoint: Arc<Endpoint>) -> Self {
@@ -149,20 +146,49 @@ impl RedisConnection {
         self.write_all(std::slice::from_ref(command))?.swap_remove(0)
     }
 
-    /// Sends `commands` once. A timeout does not delay later queries.
+    /// Sends `command` once. A timeout does not delay later queries.
     ///
     /// # Errors
-    /// Fails unless all commands succeed within `timeout`.
-    pub(crate) fn query_within(
+    /// Fails unless it succeeds within `timeout`.
+    pub(crate) fn query_within(&mut self, timeout: Duration, command: Cmd) -> Reply {
+        let mut replies = self.send_once(timeout, |link| send(link, vec![command], None))?;
+        replies.swap_remove(0).map_err(to_storage_error)
+    }
+
+    /// Sends each of `pipelines` once, and returns their replies. A timeout does not delay later queries.
+    ///
+    /// # Errors
+    /// Fails unless all their primaries respond within `timeout`.
+    pub(crate) fn query_primaries(
         &mut self,
         timeout: Duration,
-        commands: Vec<Cmd>,
-    ) -> Result<Vec<Value>, StorageError> {
+        pipelines: Vec<KeyedPipeline>,
+    ) -> Result<Vec<Vec<Reply>>, StorageError> {
+        let results = self.send_once(timeout, |link| {
+            try_join_all(
+                pipelines.into_iter().map(|pipeline| send_to_primary(link.clone(), pipeline)),
+            )
+        })?;
+        let to_replies = |results: Vec<RedisResult<Value>>| {
+            results.into_iter().map(|result| result.map_err(to_storage_error)).collect()
+        };
+        Ok(results.into_iter().map(to_replies).collect())
+    }
+
+    fn send_once<T, Request>(
+        &mut self,
+        timeout: Duration,
+        request: impl FnOnce(Link) -> Request,
+    ) -> Result<T, StorageError>
+    where
+        T: Send + 'static,
+        Request: Future<Output = RedisResult<T>> + Send + 'static,
+    {
         let link = self.ensure_link().map_err(to_storage_error)?;
-        let replies = block_on(within(timeout, send(link, commands, None)));
+        let result = block_on(within(timeout, request(link)));
         // A cluster link learns that a silent node was replaced only by starting again.
-        self.has_failed = replies.is_err();
-        replies.and_then(|replies| replies.into_iter().collect()).map_err(to_storage_error)
+        self.has_failed = result.is_err();
+        result.map_err(to_storage_error)
     }
 
     /// Makes the node's other connections repeat their requests on new links. They may be waiting for
@@ -178,8 +204,12 @@ impl RedisConnection {
         self.endpoint.is_cluster
     }
 
+    pub(crate) fn url(&self) -> &RedisUrl {
+        &self.endpoint.url
+    }
+
     fn replicas(&self) -> u32 {
-        self.endpoint.url.replicas.unwrap_or(0)
+        self.url().replicas.unwrap_or(0)
     }
 
     fn run(&mut self, mut commands: &[Cmd], replicas: u32) -> Result<Vec<Reply>, StorageError> {
@@ -286,14 +316,12 @@ async fn send(link: Link, commands: Vec<Cmd>, wait: Option<Wait>) -> RoundTrip {
                 pipeline.add_command(command);
             }
             if let Some(wait) = wait {
-                // `WAIT` covers only earlier writes of its own connection, and a repeated command
-                // writes nothing. This no-op is always replicated.
-                pipeline.cmd("EVAL").arg(MARK).arg(1).arg("weir:wait");
+                pipeline.cmd("EVAL").arg(&*WAIT_MARKER).arg(1).arg("weir:wait");
                 pipeline.add_command(wait.command());
             }
 
             let mut replies = connection.send_packed_commands(&pipeline, 0, pipeline.len()).await?;
-            // Drop the reply to the no-op, if there was one.
+            // Drop the reply to the marker, if there was one.
             replies.drain(count..replies.len().min(count + 1));
             replies.into_iter().map(Value::extract_error).collect()
         }
@@ -301,8 +329,9 @@ async fn send(link: Link, commands: Vec<Cmd>, wait: Option<Wait>) -> RoundTrip {
             // A pipeline goes to one primary as a whole, so `WAIT` covers its command.
             let query = async |command: Cmd| {
                 let mut pipeline = Pipeline::new();
-                let key = mark_key(&command);
-                pipeline.add_command(command).cmd("EVAL").arg(MARK).arg(1).arg(key).ignore();
+                let key = wait_marker_key(&command);
+                pipeline.add_command(command);
+                pipeline.cmd("EVAL").arg(&*WAIT_MARKER).arg(1).arg(key).ignore();
                 pipeline.add_command(wait.command());
                 pipeline.query_async::<(Value, u32)>(&mut connection.clone()).await
             };
@@ -319,7 +348,26 @@ async fn send(link: Link, commands: Vec<Cmd>, wait: Option<Wait>) -> RoundTrip {
             join_all(commands.into_iter().map(query)).await
         }
     };
+    check_link(replies)
+}
 
+/// Sends `pipeline` to its primary, and fails like [`send`].
+async fn send_to_primary(link: Link, KeyedPipeline { key, commands }: KeyedPipeline) -> RoundTrip {
+    let Transport::Cluster(mut connection) = link.transport else {
+        return send(link, commands, None).await;
+    };
+    let count = commands.len();
+    let mut pipeline = Pipeline::new();
+    for command in commands {
+        pipeline.add_command(command);
+    }
+    let primary = SingleNodeRoutingInfo::SpecificNode(Route::with_key(key, SlotAddr::Master));
+    let replies = connection.route_pipeline(pipeline, 0, count, primary).await?;
+    check_link(replies.into_iter().map(Value::extract_error).collect())
+}
+
+/// Fails if any of `replies` shows that its link does not lead to a working primary.
+fn check_link(replies: Vec<RedisResult<Value>>) -> RoundTrip {
     let is_link_error = |error: &&RedisError| {
         error.is_io_error() || error.is_unrecoverable_error() || has_code(error, "READONLY")
     };
@@ -329,11 +377,8 @@ async fn send(link: Link, commands: Vec<Cmd>, wait: Option<Wait>) -> RoundTrip {
     }
 }
 
-/// A write without lasting effect, which gives `WAIT` something to wait for.
-const MARK: &str = "redis.call('DEL', KEYS[1]) redis.call('SET', KEYS[1], '', 'PX', 1000)";
-
-/// Returns a key for [`MARK`] in the hash slot of the first key of `command`.
-fn mark_key(command: &Cmd) -> Vec<u8> {
+/// Returns a key for [`WAIT_MARKER`] in the hash slot of the first key of `command`.
+fn wait_marker_key(command: &Cmd) -> Vec<u8> {
     let argument = |index| {
         if let Some(Arg::Simple(bytes)) = command.args_iter().nth(index) { bytes } else { &[] }
     };
@@ -446,8 +491,17 @@ fn to_storage_error(error: RedisError) -> StorageError {
 
 /// Returns whether Redis is unreachable or not ready, as opposed to misconfigured.
 fn is_transient(error: &RedisError) -> bool {
-    const CODES: [&str; 7] =
-        ["BUSY", "CLUSTERDOWN", "LOADING", "MASTERDOWN", "NOREPLICAS", "READONLY", "TRYAGAIN"];
+    // `MISCONF` means that Redis has failed to write to its disk. It ends with the next success.
+    const CODES: [&str; 8] = [
+        "BUSY",
+        "CLUSTERDOWN",
+        "LOADING",
+        "MASTERDOWN",
+        "MISCONF",
+        "NOREPLICAS",
+        "READONLY",
+        "TRYAGAIN",
+    ];
 
     // A failed TLS handshake is reported as invalid data.
     let source =

@@ -8,7 +8,7 @@
 //!
 //! Times are on the clock of Redis. An expired lease stays until its node's sessions are taken over.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -19,49 +19,15 @@ use weir_policy::ids::PublicKey;
 
 use super::connection::{RedisConnection, Reply, parse_reply, script};
 use super::identity::{Lease, NodeIdentity};
-use super::primaries::{MarkerKeys, Primaries};
-use super::server_info::{DurabilitySettings, ServerInfo};
+use super::primaries::{MarkerKeys, Primaries, PrimaryChange};
+use super::scripts::{LEASES, SECRET};
+use super::settings::{Safety, SettingsCheck};
 use crate::{LeaseRenewal, LeaseStore, Peer, SharedSecret, StorageError};
 
 const NODES_KEY: &str = "weir:{nodes}";
 
 /// Shortest timeout for a renewal, so that a short lease tolerates a busy Redis.
 const MIN_TIMEOUT: Duration = Duration::from_millis(500);
-
-/// Applies an action to one node's lease. Returns the time, the earlier lease and the whole hash.
-///
-/// The actions are `renew`, `end` (if the lease still has the key), `forget` (if it has expired) and
-/// `read`, which changes nothing.
-/// A script that has deleted something may write although Redis is out of memory.
-const NODES: &str = "
-local nodes, action, address, key, duration, lease = KEYS[1], unpack(ARGV)
-local time = redis.call('TIME')
-local now = time[1] * 1000 + math.floor(time[2] / 1000)
-local before = redis.call('HGET', nodes, address or '') or ''
-local expiry, owner = before:match('^(%d+) (%x+) ')
-if action == 'renew' then
-  redis.call('HDEL', nodes, address)
-  redis.call('HSET', nodes, address, string.format('%.0f %s %s', now + duration, key, lease))
-elseif action == 'end' and owner == key then
-  redis.call('HDEL', nodes, address)
-  redis.call('HSET', nodes, address, '0' .. before:sub(#expiry + 1))
-elseif action == 'forget' and tonumber(expiry or 0) <= now then
-  redis.call('HDEL', nodes, address)
-end
-return {now, before, redis.call('HGETALL', nodes)}
-";
-
-/// Stores the given secret unless an older one is stored, and returns the older of the two with its
-/// time. After Redis has lost the secret, the running nodes thus prevail over one that just started.
-const SECRET: &str = "
-local created, secret, time = ARGV[1], ARGV[2], redis.call('TIME')
-if created == '0' then created = string.format('%.0f', time[1] * 1e6 + time[2]) end
-local stored = redis.call('HMGET', KEYS[1], 'created', 'secret')
-if stored[1] and tonumber(stored[1]) <= tonumber(created) then return stored end
-redis.call('DEL', KEYS[1])
-redis.call('HSET', KEYS[1], 'created', created, 'secret', secret)
-return {created, secret}
-";
 
 /// What a node's lease connection publishes on behalf of its data connection.
 #[derive(Default)]
@@ -109,7 +75,7 @@ impl NodeLease {
 
 impl Nodes {
     pub(crate) fn read_command() -> Cmd {
-        let mut command = script(NODES, &[NODES_KEY.to_owned()]);
+        let mut command = script(&LEASES, &[NODES_KEY.to_owned()]);
         command.arg("read");
         command
     }
@@ -146,12 +112,12 @@ impl Nodes {
 /// One node's access to the leases.
 pub(crate) struct RedisLeases {
     connection: RedisConnection,
-    settings: DurabilitySettings,
+    settings: SettingsCheck,
     identity: NodeIdentity,
     published: Arc<Published>,
     /// The number of connects that the previous renewal saw.
     connects: u64,
-    /// The primaries that were last identified.
+    /// The primaries as they were last read.
     primaries: Primaries,
     marker_keys: MarkerKeys,
     /// Whether the previous renewal failed.
@@ -159,36 +125,37 @@ pub(crate) struct RedisLeases {
 }
 
 impl RedisLeases {
-    /// Creates the access with a connection of its own to the Redis of `data`.
+    /// Creates the access with a connection of its own to the Redis of `data`, which has `primaries`.
     pub(crate) fn new(
         data: &RedisConnection,
-        settings: DurabilitySettings,
+        primaries: Primaries,
         identity: NodeIdentity,
         published: Arc<Published>,
     ) -> Self {
         Self {
             connection: data.duplicate_with_timeout(timeout(&identity)),
-            settings,
+            settings: SettingsCheck::new(),
             identity,
             published,
             connects: 0,
-            primaries: Primaries::default(),
+            primaries,
             marker_keys: MarkerKeys::default(),
             has_failed: false,
         }
     }
 
-    /// Returns warnings about the settings of the primaries that were last identified.
-    fn warnings(&self) -> Vec<String> {
-        let warnings = self.primaries.infos().flat_map(|info| info.warnings(self.settings));
-        warnings.collect::<BTreeSet<_>>().into_iter().collect()
-    }
-
-    fn identify(&mut self) -> Result<Primaries, StorageError> {
-        let primaries = self.marker_keys.identify(&mut self.connection, timeout(&self.identity))?;
-        let replicas = primaries.infos().map(ServerInfo::replicas);
-        self.settings.known_replicas = replicas.fold(self.settings.known_replicas, u64::max);
-        Ok(primaries)
+    /// Reads the primaries again, and returns how they have changed.
+    fn refresh_primaries(&mut self) -> Result<PrimaryChange, StorageError> {
+        let timeout = timeout(&self.identity);
+        let primaries = match Primaries::read(&mut self.connection, &mut self.marker_keys, timeout)
+        {
+            Ok(primaries) => primaries,
+            // In a Redis Cluster, a primary that does not respond must not cost the lease.
+            Err(_) if self.connection.is_cluster() => return Ok(PrimaryChange::None),
+            Err(error) => return Err(error),
+        };
+        let earlier = std::mem::replace(&mut self.primaries, primaries);
+        Ok(self.primaries.change_since(&earlier))
     }
 
     /// Stores `lease` and the secret, and returns all leases once the replicas have them too.
@@ -218,23 +185,16 @@ impl RedisLeases {
     fn try_renew(&mut self) -> Result<LeaseRenewal, StorageError> {
         let lease = self.identity.to_lease(self.published.sessions.load(Ordering::Relaxed));
         let nodes = self.store_lease(&lease)?;
-
-        let identified = match self.identify() {
-            Ok(primaries) => Some(primaries),
-            // In a Redis Cluster, a primary that does not respond must not cost the lease.
-            Err(_) if self.connection.is_cluster() => None,
-            Err(error) => return Err(error),
-        };
-
-        let mut has_store_changed = self.connects != self.connection.connects;
+        let change = self.refresh_primaries()?;
+        let has_reconnected = self.connects != self.connection.connects;
         self.connects = self.connection.connects;
-        let mut was_erased = false;
-        if let Some(primaries) = identified {
-            has_store_changed |= primaries.run() != self.primaries.run();
-            was_erased = primaries.was_erased_since(&self.primaries);
-            self.primaries = primaries;
+
+        // Outside a cluster, the first connection that reaches a new primary has reset the others.
+        if self.has_failed || (change != PrimaryChange::None && self.connection.is_cluster()) {
+            self.connection.reset_others();
         }
 
+        let safety = self.settings.run(self.connection.url(), &self.primaries);
         let was_held = nodes
             .previous
             .as_ref()
@@ -242,11 +202,12 @@ impl RedisLeases {
         Ok(LeaseRenewal {
             local: lease.to_peer(self.identity.address, self.identity.lease),
             peers: nodes.peers_of(self.identity.address),
-            has_store_changed,
+            has_store_changed: has_reconnected || change != PrimaryChange::None,
             was_held,
-            was_erased,
-            is_full: self.primaries.infos().any(ServerInfo::is_full),
-            warnings: self.warnings(),
+            was_erased: change == PrimaryChange::Erasure,
+            is_full: self.primaries.is_any_full(),
+            is_unsafe: matches!(safety, Safety::Unsafe(_)),
+            warnings: Vec::from_iter(safety.warning()),
         })
     }
 }
@@ -259,18 +220,9 @@ fn timeout(identity: &NodeIdentity) -> Duration {
 
 impl LeaseStore for RedisLeases {
     fn renew(&mut self) -> Result<LeaseRenewal, StorageError> {
-        let were_identified = self.primaries.infos().next().is_some();
-        let previous_run = were_identified.then(|| self.primaries.run());
         let renewal = self.try_renew();
-        let had_failed = std::mem::replace(&mut self.has_failed, renewal.is_err());
-        let renewal = renewal?;
-
-        // Outside a cluster, the first connection that reaches a new primary has reset the others.
-        let has_new_primary = previous_run.is_some_and(|previous| previous != self.primaries.run());
-        if had_failed || (has_new_primary && self.connection.is_cluster()) {
-            self.connection.reset_others();
-        }
-        Ok(renewal)
+        self.has_failed = renewal.is_err();
+        renewal
     }
 
     fn end(&mut self, address: SocketAddr, key: PublicKey) -> Result<(), StorageError> {
@@ -279,7 +231,7 @@ impl LeaseStore for RedisLeases {
 }
 
 fn action(name: &str, address: SocketAddr) -> Cmd {
-    let mut command = script(NODES, &[NODES_KEY.to_owned()]);
+    let mut command = script(&LEASES, &[NODES_KEY.to_owned()]);
     command.arg(name).arg(address.to_string());
     command
 }
@@ -290,7 +242,7 @@ fn key_text(key: PublicKey) -> String {
 
 /// Returns the command that offers `secret`. `created` is 0 for a new one.
 pub(crate) fn secret_command(secret: [u8; 32], created: u64) -> Cmd {
-    let mut command = script(SECRET, &[format!("{NODES_KEY}:secret")]);
+    let mut command = script(&SECRET, &[format!("{NODES_KEY}:secret")]);
     command.arg(created).arg(&secret[..]);
     command
 }

@@ -13,14 +13,8 @@ use super::connection::{REPLY_TIMEOUT, parse_reply, script};
 use super::leases::Nodes;
 use super::primaries::MarkerKeys;
 use super::records::SessionHash;
+use super::scripts::{ADD_MEMBER, SCAN};
 use crate::StorageError;
-
-/// Scans the primary that has the key. Returns the next cursor, and the IDs of a page of sessions.
-const SCAN: &str = "
-local page = redis.call('SCAN', ARGV[1], 'MATCH', 'weir:session:{*}', 'COUNT', 1000)
-for index, key in ipairs(page[2]) do page[2][index] = key:match('{(.*)}') end
-return page
-";
 
 impl RedisStorage {
     /// Stops tracking sessions that this node no longer owns, and removes them from its set.
@@ -111,7 +105,7 @@ impl RedisStorage {
             let mut cursor = 0;
             loop {
                 let reply =
-                    self.connection.write(script(SCAN, std::slice::from_ref(&key)).arg(cursor));
+                    self.connection.write(script(&SCAN, std::slice::from_ref(&key)).arg(cursor));
                 let (next_cursor, page): (u64, ::redis::Value) = parse_reply(reply?)?;
                 let page = parse_sessions(page)?;
                 for (state, session) in self.read_states(&page)?.into_iter().zip(page) {
@@ -140,8 +134,7 @@ fn sessions_key(address: impl Into<Option<SocketAddr>>) -> String {
 
 /// Returns the command that adds `session` to a node's set, even if Redis is out of memory.
 pub(super) fn register(address: impl Into<Option<SocketAddr>>, session: SessionId) -> Cmd {
-    const REGISTER: &str = "redis.call('SREM', KEYS[1], '') redis.call('SADD', KEYS[1], ARGV[1])";
-    let mut command = script(REGISTER, &[sessions_key(address)]);
+    let mut command = script(&ADD_MEMBER, &[sessions_key(address)]);
     command.arg(session.to_string());
     command
 }

@@ -35,6 +35,7 @@ mod records;
 mod scripts;
 mod sentinels;
 mod server_info;
+mod settings;
 mod url;
 mod verify;
 
@@ -49,10 +50,12 @@ use std::time::Duration;
 use ::redis::Cmd;
 use checks::{check_address_unused, check_store_format};
 use connection::RedisConnection;
+pub use copies::check_folder as check_recovery_folder;
 use feeds::RedisFeeds;
 pub use identity::NodeIdentity;
 use leases::{DatedSecret, Nodes, Published, RedisLeases};
 use records::{DeletionScope, Outcome, SessionHash, delete_command, state_command};
+use settings::require_safe_settings;
 pub use url::RedisUrl;
 use weir_policy::access::Tenant;
 use weir_policy::claim::Claim;
@@ -97,21 +100,23 @@ impl RedisStorage {
     ///
     /// # Errors
     /// [`StorageError::Partitioned`] if Redis or its replicas are not available yet. Also fails if the
-    /// URL is invalid, Redis is unsupported, the store has another format, or another node is using
-    /// this node's address.
+    /// URL is invalid, Redis is unsupported or can lose acknowledged writes, the store has another
+    /// format, or another node is using this node's address.
     pub fn open(
         url: &str,
         time_to_live: Duration,
         identity: NodeIdentity,
         copies: PathBuf,
     ) -> Result<Self, StorageError> {
-        let (mut connection, settings) = RedisConnection::open(RedisUrl::parse(url)?)?;
+        let mut connection = RedisConnection::open(RedisUrl::parse(url)?)?;
+        // This comes first, so that a node that is refused does not upgrade the store.
+        let primaries = require_safe_settings(&mut connection)?;
         check_store_format(&mut connection)?;
         check_address_unused(&mut connection, identity.address)?;
 
         let published = Arc::<Published>::default();
         let mut leases =
-            RedisLeases::new(&connection, settings, identity.clone(), published.clone());
+            RedisLeases::new(&connection, primaries, identity.clone(), published.clone());
         leases.renew()?;
 
         Ok(Self {
@@ -126,13 +131,14 @@ impl RedisStorage {
         })
     }
 
-    /// Checks that Redis and its replicas accept writes, without acquiring a lease.
+    /// Checks that Redis is safe and accepts replicated writes, without acquiring a lease.
     ///
     /// # Errors
     /// [`StorageError::Partitioned`] if they are not available yet, or another error of
     /// [`open`](Self::open).
     pub fn check_available(url: &str) -> Result<(), StorageError> {
-        let (mut connection, _) = RedisConnection::open(RedisUrl::parse(url)?)?;
+        let mut connection = RedisConnection::open(RedisUrl::parse(url)?)?;
+        require_safe_settings(&mut connection)?;
         connection.write(&Nodes::read_command()).map(drop)
     }
 

@@ -15,6 +15,8 @@ pub struct RedisUrl {
     pub sentinel: Option<SentinelService>,
     /// `None` if the operator has not chosen.
     pub replicas: Option<u32>,
+    /// Whether a node may run on a Redis whose settings are unsafe, or cannot be read.
+    pub accepts_data_loss: bool,
 }
 
 /// A primary that Sentinels monitor.
@@ -35,7 +37,7 @@ impl RedisUrl {
 
     /// Parses `redis[s]://[USER:PASSWORD@]HOSTS[/DATABASE]` or
     /// `redis[s]+sentinel://[USER:PASSWORD@]HOSTS/NAME[/DATABASE]`, where `HOSTS` is separated by
-    /// commas. The query may set `replicas` and `sentinel_password`.
+    /// commas. The query may set `replicas`, `sentinel_password` and `accept_data_loss`.
     ///
     /// # Errors
     /// Fails if the URL is malformed, has another parameter, or names Sentinels without `replicas`.
@@ -44,16 +46,19 @@ impl RedisUrl {
         let (scheme, rest) = text.split_once("://").ok_or_else(malformed)?;
         let (user, rest) = rest.split_at(rest.rfind('@').map_or(0, |at| at + 1));
         let (hosts, path) = rest.split_once('/').unwrap_or((rest, ""));
-        let (replicas, sentinel_user) = parse_query(query)?;
+        let Parameters { replicas, sentinel_user, accepts_data_loss } = Parameters::parse(query)?;
 
         let parse = |scheme: &str, user: &str, host: &str, database: &str| {
+            // Generated passwords often have these, which would end the host for the library's parser.
+            let user = user.replace('/', "%2F").replace('#', "%23");
             let url = format!("{scheme}://{user}{host}/{database}");
             url.into_connection_info().map_err(|_| malformed())
         };
 
         let Some(scheme) = scheme.strip_suffix("+sentinel") else {
             let hosts = hosts.split(',').map(|host| parse(scheme, user, host, path));
-            return Ok(Self { hosts: hosts.collect::<Result<_, _>>()?, sentinel: None, replicas });
+            let hosts = hosts.collect::<Result<_, _>>()?;
+            return Ok(Self { hosts, sentinel: None, replicas, accepts_data_loss });
         };
 
         let (name, database) = path.split_once('/').unwrap_or((path, ""));
@@ -71,7 +76,8 @@ impl RedisUrl {
         });
         let template = parse(scheme, user, hosts.split(',').next().unwrap_or(hosts), database)?;
         let sentinel = Some(SentinelService { name: name.to_owned(), template });
-        Ok(Self { hosts: sentinels.collect::<Result<_, _>>()?, sentinel, replicas })
+        let hosts = sentinels.collect::<Result<_, _>>()?;
+        Ok(Self { hosts, sentinel, replicas, accepts_data_loss })
     }
 }
 
@@ -94,34 +100,52 @@ impl fmt::Display for RedisUrl {
     }
 }
 
-/// Returns the number of replicas, and the user information of a Sentinel's URL.
-fn parse_query(query: &str) -> Result<(Option<u32>, String), StorageError> {
-    let mut replicas = None;
-    let mut sentinel_user = String::new();
-    for parameter in query.split('&').filter(|parameter| !parameter.is_empty()) {
-        match parameter.split_once('=') {
-            Some(("replicas", count)) => {
-                let expected = "invalid `replicas` in the Redis URL: expected a whole number";
-                replicas = Some(count.parse().map_err(|_| StorageError::new(expected))?);
-            }
-            Some(("sentinel_password", password)) => sentinel_user = format!(":{password}@"),
-            _ => {
-                return Err(StorageError::new(
-                    "unknown parameter in the Redis URL: expected `replicas` or \
-                     `sentinel_password`. Percent-encode any `?` in a password",
-                ));
+/// The query of a URL.
+#[derive(Default)]
+struct Parameters {
+    replicas: Option<u32>,
+    /// The user information of a Sentinel's URL.
+    sentinel_user: String,
+    accepts_data_loss: bool,
+}
+
+impl Parameters {
+    fn parse(query: &str) -> Result<Self, StorageError> {
+        let invalid = |name: &str, expected: &str| {
+            StorageError::new(format!("invalid `{name}` in the Redis URL: expected {expected}"))
+        };
+        let mut parameters = Self::default();
+        for parameter in query.split('&').filter(|parameter| !parameter.is_empty()) {
+            match parameter.split_once('=') {
+                Some((name @ "replicas", count)) => {
+                    let count = count.parse().map_err(|_| invalid(name, "a whole number"))?;
+                    parameters.replicas = Some(count);
+                }
+                Some(("sentinel_password", password)) => {
+                    parameters.sentinel_user = format!(":{password}@");
+                }
+                Some((name @ "accept_data_loss", value)) => {
+                    parameters.accepts_data_loss =
+                        value.parse().map_err(|_| invalid(name, "`true` or `false`"))?;
+                }
+                _ => {
+                    return Err(StorageError::new(
+                        "unknown parameter in the Redis URL: expected `replicas`, \
+                         `sentinel_password` or `accept_data_loss`, each with a value. \
+                         Percent-encode any `?` in a password",
+                    ));
+                }
             }
         }
+        Ok(parameters)
     }
-    Ok((replicas, sentinel_user))
 }
 
 /// Returns the error for a `deployment` that fails over by itself, whose URL lacks `replicas`.
 pub(super) fn missing_replicas(deployment: &str) -> StorageError {
     StorageError::new(format!(
         "with {deployment}, the URL must say how many replicas each write waits for. Append \
-         `?replicas=1` if each primary has two replicas, or `?replicas=0` to accept that a \
-         failover loses acknowledged writes"
+         `?replicas=1` if each primary has two replicas, or `?replicas=0` if there are none"
     ))
 }
 
@@ -172,7 +196,13 @@ mod tests {
 
     #[test]
     fn malformed_urls_are_rejected() {
-        for url in ["redis://", "redis://a,", "redis+sentinel://a/main", "redis://a?replica=1"] {
+        for url in [
+            "redis://",
+            "redis://a,",
+            "redis+sentinel://a/main",
+            "redis://a?replica=1",
+            "redis://a?accept_data_loss=no",
+        ] {
             assert!(RedisUrl::parse(url).is_err(), "{url}");
         }
     }

@@ -95,7 +95,7 @@ catalog! {
     restore_failures: IntCounter = counter("weir_restore_failures_total",
         "Attempts to restore a stored session that found it unreadable.");
     sessions_lost: IntCounter = counter("weir_sessions_lost_total",
-        "Evicted or orphaned sessions whose data, or latest updates, the store has lost, and sessions that have lost their name.");
+        "Sessions that this node has stopped because Redis lacks a durable version of them.");
     store_erasures: IntCounter = counter("weir_store_erasures_total",
         "Times that Redis has lost all of its data.");
     solves: IntCounterVec = counters("weir_solves_total", &["method", "outcome"],
@@ -146,6 +146,8 @@ catalog! {
         "Requests, updates and restores rejected, and sessions stopped, by a tenant's quota on this node.");
     store_failing: Gauge = gauge("weir_store_failing",
         "1 while writes to the store or lease renewals fail or hang.");
+    store_unsafe: Gauge = gauge("weir_store_unsafe",
+        "1 while the settings of Redis can lose acknowledged writes, unless its URL accepts that.");
     store_duration: HistogramVec = histogram_by(("weir_store_operation_duration_seconds", "operation"),
         "Duration of calls to the store.");
     store_errors: IntCounterVec = counter_by(("weir_store_errors_total", "operation"), StoreOperation::ALL.map(StoreOperation::as_str),

@@ -89,6 +89,8 @@ impl Metrics {
             }
             Event::StoreFailing { .. } => metrics.store_failing.set(1.0),
             Event::StoreRecovered => metrics.store_failing.set(0.0),
+            Event::StoreUnsafe { .. } => metrics.store_unsafe.set(1.0),
+            Event::StoreSafe => metrics.store_unsafe.set(0.0),
             Event::DurabilityLost { .. } => metrics.durability_lost.inc(),
             Event::PeerLost { .. } => metrics.peers_lost.inc(),
             Event::LinkRejected { .. } => metrics.links_rejected.inc(),

@@ -20,6 +20,22 @@ scripts! {
     STOP: "session.lua", "stop.lua";
     DELETE: "session.lua", "delete.lua";
     NAME: "name.lua";
+    ADD_MEMBER: "add_member.lua";
+    CREATE_KEY: "create_key.lua";
+
+    FORMAT: "cluster/format.lua";
+    LEASES: "cluster/leases.lua";
+    PRIMARY_MARKER: "cluster/primary_marker.lua";
+    SCAN: "cluster/scan.lua";
+    SECRET: "cluster/secret.lua";
+    WAIT_MARKER: "cluster/wait_marker.lua";
+
+    APPEND_TO_FEED: "feeds/tenant.lua", "feeds/feed.lua", "feeds/append.lua";
+    DELETE_FEED: "feeds/tenant.lua", "feeds/feed.lua", "feeds/delete.lua";
+    HOLD_FEED: "feeds/tenant.lua", "feeds/feed.lua", "feeds/hold.lua";
+    READ_FEED: "feeds/tenant.lua", "feeds/feed.lua", "feeds/read.lua";
+    RELEASE_FEED: "feeds/tenant.lua", "feeds/feed.lua", "feeds/release.lua";
+    LIST_FEEDS: "feeds/tenant.lua", "feeds/list.lua";
 }
 
 /// Removes the comments and the indentation, because each call sends its script, and Redis hashes it.

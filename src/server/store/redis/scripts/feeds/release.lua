@@ -1,0 +1,8 @@
+-- Removes the holds of the given followers. The feed's time to live starts when it has none left.
+
+for at = 4, #ARGV do
+  redis.call('ZREM', holds_key, ARGV[at])
+end
+if feed then
+  store_even_if_full()
+end
