@@ -26,7 +26,8 @@ COPY --chown=65532:65532 deploy/volume /var/lib/weir
 # Kubernetes can verify runAsNonRoot only for a numeric user ID.
 USER 65532:65532
 # `docker stop` waits 10 s, so streams get half of that to finish.
-ENV WEIR_BIND=0.0.0.0:3000 WEIR_STORE=/var/lib/weir/sessions WEIR_DRAIN_TIMEOUT=5s
+ENV WEIR_BIND=0.0.0.0:3000 WEIR_DRAIN_TIMEOUT=5s
+ENV WEIR_STORE=/var/lib/weir/sessions WEIR_RECOVERY_DIR=/var/lib/weir/recovery
 VOLUME /var/lib/weir
 EXPOSE 3000
 HEALTHCHECK --interval=10s --timeout=5s --start-period=60s CMD ["/usr/local/bin/weir", "health"]

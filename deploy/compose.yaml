@@ -11,6 +11,8 @@ x-node: &node
   depends_on:
     redis: {condition: service_healthy}
   networks: [default, store]
+  # A node saves the sessions that Redis has lost here.
+  volumes: ["recovery:/var/lib/weir"]
   mem_limit: 1g
   read_only: true
   cap_drop: [ALL]
@@ -25,7 +27,8 @@ services:
   # Its password is the key, because on Linux every account of the host can reach a container.
   redis:
     image: redis:7.2-bookworm
-    command: [redis-server, /redis.conf, --appendonly, "yes", --appendfsync, always, --maxmemory, 1gb]
+    # Snapshots are off, because one that fails makes Redis reject all writes.
+    command: [redis-server, /redis.conf, --appendonly, "yes", --appendfsync, always, --save, "", --maxmemory, 1gb]
     configs: [{source: redis, target: /redis.conf}]
     environment:
       REDISCLI_AUTH: ${WEIR_KEY}
@@ -66,4 +69,5 @@ secrets:
   weir-key: {environment: WEIR_KEY}
 
 volumes:
+  recovery:
   redis:

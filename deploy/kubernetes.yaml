@@ -271,6 +271,7 @@ spec:
         - --workflow-agent=primary-solver
         - --durability=sync
         - --drain-timeout=30s
+        - --recovery-dir=/var/lib/weir/recovery
         - --max-body=32MiB
         - --access=/etc/weir/access/access.yaml
         - --validators=/etc/weir/validators.json
@@ -413,6 +414,7 @@ spec:
         - --workflow-agent=verifier
         - --durability=sync
         - --drain-timeout=30s
+        - --recovery-dir=/var/lib/weir/recovery
         - --max-body=32MiB
         - --access=/etc/weir/access/access.yaml
         - --validators=/etc/weir/validators.json
@@ -555,6 +557,7 @@ spec:
         - --workflow-agent=cost-aggregator
         - --durability=sync
         - --drain-timeout=30s
+        - --recovery-dir=/var/lib/weir/recovery
         - --max-body=32MiB
         - --access=/etc/weir/access/access.yaml
         - --validators=/etc/weir/validators.json

@@ -49,8 +49,9 @@ pub(crate) struct ClusterArguments {
     /// WEIR_STORE
     #[arg(long, value_name = "URL", env = "WEIR_STORE", hide_env_values = true)]
     store: Option<String>,
-    /// Folder for the data of the Redis that this command starts [default: weir/cluster-PORT in
-    /// $XDG_STATE_HOME or ~/.local/state; a new folder there with port 0]
+    /// Folder for the data of the Redis that this command starts, and for the nodes' --recovery-dir
+    /// [default: weir/cluster-PORT in $XDG_STATE_HOME or ~/.local/state; a new folder there with
+    /// port 0]
     #[arg(long, value_name = "FOLDER", conflicts_with = "store")]
     data_dir: Option<PathBuf>,
     /// Lease duration: a node that does not renew its lease within this time is considered dead
@@ -85,10 +86,10 @@ async fn start_and_supervise(arguments: &ClusterArguments) -> Result<(), ExitCod
     };
     let keys = arguments.validators.then(|| ensure_validators(arguments.nodes));
     let keys = keys.transpose().map_err(report)?.unwrap_or_default();
-    let store = open_store(arguments).await.map_err(report)?;
+    let (store, redis) = open_store(arguments).await.map_err(report)?;
 
-    let mut cluster = Cluster { nodes: vec![], redis: store.redis };
-    let nodes = cluster.start_nodes(arguments, &store.url, &keys).map_err(report)?;
+    let mut cluster = Cluster { nodes: vec![], redis };
+    let nodes = cluster.start_nodes(arguments, &store, &keys).map_err(report)?;
     // Install the handlers before printing the instructions, so that no signal is missed.
     let mut signals = StopSignals::install()?;
     print_nodes(&nodes);
@@ -106,17 +107,20 @@ async fn start_and_supervise(arguments: &ClusterArguments) -> Result<(), ExitCod
 /// The Redis that the nodes share.
 struct SharedStore {
     url: String,
-    /// Present if this command has started it.
-    redis: Option<ChildProcess>,
+    /// Where the nodes save the sessions that it loses, unless they use their own default.
+    recovery_dir: Option<PathBuf>,
 }
 
-/// Checks the Redis of `--store`, or else starts one and says where its data is.
-async fn open_store(arguments: &ClusterArguments) -> Result<SharedStore, String> {
+/// Checks the Redis of `--store`, or else starts one and says where its data is. Also returns the process
+/// that it has started.
+async fn open_store(
+    arguments: &ClusterArguments,
+) -> Result<(SharedStore, Option<ChildProcess>), String> {
     if let Some(url) = &arguments.store {
         // The nodes would wait for it.
         RedisStorage::check_available(url)
             .map_err(|error| format!("cannot open the store in Redis: {error}"))?;
-        return Ok(SharedStore { url: url.clone(), redis: None });
+        return Ok((SharedStore { url: url.clone(), recovery_dir: None }, None));
     }
 
     let folder = match &arguments.data_dir {
@@ -127,7 +131,7 @@ async fn open_store(arguments: &ClusterArguments) -> Result<SharedStore, String>
     };
     let (redis, url) = redis::start(&folder).await?;
     outln!("The cluster's data is in {}, and stays there when it stops.", folder.display());
-    Ok(SharedStore { url, redis: Some(redis) })
+    Ok((SharedStore { url, recovery_dir: Some(folder.join("recovery")) }, Some(redis)))
 }
 
 impl Cluster {
@@ -135,7 +139,7 @@ impl Cluster {
     fn start_nodes(
         &mut self,
         arguments: &ClusterArguments,
-        store: &str,
+        store: &SharedStore,
         keys: &[PathBuf],
     ) -> Result<Vec<StartedNode>, String> {
         let weir = std::env::current_exe().map_err(|error| error.to_string())?;
@@ -214,7 +218,7 @@ fn start_node(
     weir: &PathBuf,
     number: u16,
     port: u16,
-    store: &str,
+    store: &SharedStore,
     lease: Duration,
     key: Option<&PathBuf>,
 ) -> Result<(ChildProcess, String), String> {
@@ -228,7 +232,12 @@ fn start_node(
     ]);
     command.args(["--durability", "sync", "--lease", &format!("{}ms", lease.as_millis())]);
     // The URL can contain a password, and every account can read the arguments of a process.
-    command.env("WEIR_STORE", store);
+    command.env("WEIR_STORE", &store.url);
+    if let Some(folder) = &store.recovery_dir
+        && std::env::var_os("WEIR_RECOVERY_DIR").is_none()
+    {
+        command.arg("--recovery-dir").arg(folder);
+    }
     command.env_remove("WEIR_DURABILITY_INTERVAL");
     let name = node_name(number);
     match key {

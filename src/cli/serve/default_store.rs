@@ -44,7 +44,20 @@ impl DefaultStore {
     }
 }
 
-/// Returns the folder `weir/{prefix}{port}` in `$XDG_STATE_HOME` or `~/.local/state`.
+/// Returns the folder `weir` in `$XDG_STATE_HOME` or `~/.local/state`.
+///
+/// # Errors
+/// Returns the cause if there is no home directory.
+pub(super) fn state_folder() -> Result<PathBuf, String> {
+    let variable =
+        |name: &str| std::env::var_os(name).filter(|value| !value.is_empty()).map(PathBuf::from);
+    let state = variable("XDG_STATE_HOME")
+        .or_else(|| Some(variable("HOME")?.join(".local/state")))
+        .ok_or("neither XDG_STATE_HOME nor HOME is set")?;
+    Ok(state.join("weir"))
+}
+
+/// Returns the folder `{prefix}{port}` in the [`state_folder`].
 ///
 /// Port 0 says nothing about which server is meant, and several may run at once. It therefore gets a
 /// new folder, whose name has a random suffix.
@@ -52,13 +65,7 @@ impl DefaultStore {
 /// # Errors
 /// Returns the cause if there is no home directory, or the new folder cannot be created.
 pub(crate) fn default_folder(prefix: &str, port: u16) -> Result<PathBuf, String> {
-    let variable =
-        |name: &str| std::env::var_os(name).filter(|value| !value.is_empty()).map(PathBuf::from);
-    let state = variable("XDG_STATE_HOME")
-        .or_else(|| Some(variable("HOME")?.join(".local/state")))
-        .ok_or("neither XDG_STATE_HOME nor HOME is set")?;
-
-    let parent = state.join("weir");
+    let parent = state_folder()?;
     if port != 0 {
         return Ok(parent.join(format!("{prefix}{port}")));
     }

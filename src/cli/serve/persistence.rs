@@ -14,12 +14,12 @@ use weir_policy::ids::{NodeId, PublicKey};
 use weir_runtime::clock::Clock;
 use weir_runtime::entropy::Entropy;
 use weir_store::folder::FolderStorage;
-use weir_store::redis::{NodeIdentity, RedisStorage, RedisUrl};
+use weir_store::redis::{NodeIdentity, RedisStorage, RedisUrl, check_recovery_folder};
 use weir_store::{SessionLog, StorageError};
 
 use crate::cli::address::parse_reachable;
 use crate::cli::duration::{parse_lease, parse_limit};
-use crate::cli::serve::default_store::DefaultStore;
+use crate::cli::serve::default_store::{DefaultStore, state_folder};
 
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Persistence and clustering")]
@@ -27,10 +27,17 @@ pub(crate) struct PersistenceArguments {
     /// Store for live sessions: a directory, a Redis URL, or none
     ///
     /// The URL is redis://HOSTS, rediss://HOSTS or redis+sentinel://HOSTS/NAME. With Sentinel or
-    /// Redis Cluster, append ?replicas=N. Pass a URL with a password in WEIR_STORE
+    /// Redis Cluster, append ?replicas=N. Redis must sync each write and evict nothing. Pass a URL
+    /// with a password in WEIR_STORE
     /// [default: weir/PORT in $XDG_STATE_HOME or ~/.local/state; a new folder there with port 0]
     #[arg(long, value_name = "LOCATION", env = "WEIR_STORE", hide_env_values = true)]
     store: Option<OsString>,
+    /// Folder in which a node saves the sessions that Redis has lost, for `weir restore`
+    ///
+    /// With Redis, the server does not start unless it can write there. Nodes can share the folder
+    /// [default: weir/recovery in $XDG_STATE_HOME or ~/.local/state]
+    #[arg(long, value_name = "FOLDER", env = "WEIR_RECOVERY_DIR")]
+    recovery_dir: Option<PathBuf>,
     /// Backup to load into an empty store before the server becomes ready
     ///
     /// A store that already has its sessions is left unchanged. With any other store, the server
@@ -142,7 +149,12 @@ impl PersistenceArguments {
                     key,
                 };
 
-                return open_redis(address, max_duration, identity).map(Some);
+                let copies = self.prepare_recovery_folder(identity.run).map_err(|error| {
+                    errln!("weir: no folder for the sessions that Redis may lose: {error}");
+                    errln!("hint: choose a writable one with --recovery-dir");
+                    OpenError::Fatal
+                })?;
+                return open_redis(address, max_duration, identity, copies).map(Some);
             }
             Some(text) if text.contains([':', '@']) && !text.starts_with(['/', '.']) => {
                 errln!("weir: --store looks like a malformed URL; expected redis://HOST:PORT");
@@ -154,14 +166,25 @@ impl PersistenceArguments {
 
         open_folder(Path::new(store)).map(Some)
     }
+
+    /// Returns the absolute path of `--recovery-dir` or its default, once this `run` has written there.
+    fn prepare_recovery_folder(&self, run: u64) -> Result<PathBuf, String> {
+        let folder = match &self.recovery_dir {
+            Some(folder) => std::path::absolute(folder).map_err(|error| error.to_string())?,
+            None => state_folder()?.join("recovery"),
+        };
+        check_recovery_folder(&folder, run).map_err(|error| format!("cannot write {error}"))?;
+        Ok(folder)
+    }
 }
 
 fn open_redis(
     url: &str,
     max_duration: Duration,
     identity: NodeIdentity,
+    copies: PathBuf,
 ) -> Result<Box<dyn SessionLog>, OpenError> {
-    match RedisStorage::open(url, max_duration + REDIS_GRACE, identity) {
+    match RedisStorage::open(url, max_duration + REDIS_GRACE, identity, copies) {
         Ok(storage) => {
             let location = RedisUrl::parse(url).expect("the store has parsed this URL");
             tracing::info!(event = "store", "store: {location}");

@@ -85,6 +85,9 @@ fn volumes(workflow: &Workflow) -> Vec<Value> {
     }
     if workflow.is_byzantine {
         volumes.push(secret_volume("validators"));
+    } else {
+        // This survives a restart of the container. Validators have a persistent volume instead.
+        volumes.push(json!({"name": "recovery", "emptyDir": {}}));
     }
     volumes
 }
@@ -161,6 +164,8 @@ fn container(workflow: &Workflow, agent: &Agent, image: &str) -> Value {
             merge(mount("validators", "signing.key"), json!({"subPathExpr": "$(POD_NAME).key"})),
             json!({"name": "ledger", "mountPath": "/var/lib/weir"}),
         ]);
+    } else {
+        mounts.push(json!({"name": "recovery", "mountPath": "/var/lib/weir"}));
     }
 
     let get = |path: &str| json!({"path": path, "port": "http"});
@@ -194,6 +199,7 @@ fn serve_arguments(workflow: &Workflow, agent: &Agent) -> Vec<String> {
         format!("--workflow-agent={}", agent.name),
         "--durability=sync".to_owned(),
         "--drain-timeout=30s".to_owned(),
+        "--recovery-dir=/var/lib/weir/recovery".to_owned(),
     ];
     // Any node may receive a request, so all must accept the same ones.
     let max_body = workflow.agents.iter().filter_map(|agent| Some(agent.memory?.body())).min();
