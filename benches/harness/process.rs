@@ -7,11 +7,14 @@ use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal, kill_process};
+use tempfile::TempDir;
 
 /// A server process that is killed on drop.
 pub(crate) struct Process {
     child: Child,
     pub address: SocketAddr,
+    /// The files of Redis, which are removed after it has been killed.
+    data: Option<TempDir>,
 }
 
 impl Process {
@@ -19,10 +22,12 @@ impl Process {
     pub(crate) fn weir(arguments: &[&str]) -> Self {
         let mut command = weir();
         command.args(["serve", "--port", "0"]).args(arguments);
+        command.env("XDG_STATE_HOME", env!("CARGO_TARGET_TMPDIR"));
         let mut child = command.stdout(Stdio::piped()).spawn().expect("weir starts");
         let line = first_line_with(&mut child, "://");
         let address = line.rsplit('/').next().and_then(|address| address.parse().ok());
-        Self { child, address: address.expect("the startup line ends with the address") }
+        let address = address.expect("the startup line ends with the address");
+        Self { child, address, data: None }
     }
 
     /// Starts a cluster of `count` validators, with their keys and ledgers in the current directory.
@@ -41,15 +46,20 @@ impl Process {
         (1..=count).map(start).collect()
     }
 
-    /// Starts Redis without persistence on a free port.
+    /// Starts Redis on a free port, with the settings that a node requires.
     pub(crate) fn redis() -> Self {
         let free = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).and_then(|free| free.local_addr());
         let address = free.expect("a port is free");
         let mut command = Command::new("redis-server");
         command.args(["--save", "", "--bind", "127.0.0.1", "--port", &address.port().to_string()]);
+        command.args(["--appendonly", "yes", "--appendfsync", "always"]);
+        // A temporary directory in memory would make syncing free.
+        let data =
+            tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).expect("a temporary directory");
+        command.current_dir(&data);
         let mut child = command.stdout(Stdio::piped()).spawn().expect("redis-server is installed");
         first_line_with(&mut child, "Ready to accept");
-        Self { child, address }
+        Self { child, address, data: Some(data) }
     }
 
     /// Returns the value of `--store` for this Redis.

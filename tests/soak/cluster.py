@@ -114,7 +114,7 @@ class Cluster:
         hosts = ",".join(f"127.0.0.1:{sentinel.public_port}" for sentinel in self.sentinels)
         # One replica suffices, because Sentinel promotes the one with the most data.
         flags = f"--store redis+sentinel://{hosts}/main?replicas=1 --durability sync --max-session-duration 24h"
-        command = [WEIR, "serve", "--workers", "2", "--http-threads", "2", *flags.split()]
+        command = [WEIR, "serve", "--workers", "2", "--http-threads", "2", "--recovery-dir", "recovery", *flags.split()]
         return [self.start(Process(self.folder / f"node-{number}", self.cleanup, command)) for number in range(3)]
 
     def start(self, process):

@@ -5,12 +5,17 @@ use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
+use rustix::fs::statvfs;
 use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 
 use crate::support::wait::eventually;
 
-/// A Redis server for one test, which syncs its append-only file after every write.
+/// The query of a URL for a Redis that can lose acknowledged writes, such as one whose replicas are not
+/// waited for.
+pub(crate) const UNCHECKED: &str = "replicas=0&accept_data_loss=true";
+
+/// A Redis server for one test, with the settings that a node requires.
 pub(crate) struct Redis {
     server: Option<Child>,
     port: u16,
@@ -119,7 +124,7 @@ impl Redis {
 
     /// Starts a Sentinel that monitors `primary` as `main`, with additional lines of `settings`.
     pub(crate) fn sentinel_of(primary: SocketAddr, quorum: u32, settings: &str) -> Self {
-        let directory = tempfile::tempdir().unwrap();
+        let directory = data_directory();
         let port = free_port();
         let path = directory.path().join("sentinel.conf");
         let primary = primary.port();
@@ -190,7 +195,7 @@ impl Redis {
     }
 
     fn new(launcher: Launcher, transport: Transport, settings: Vec<String>) -> Self {
-        let directory = tempfile::tempdir().unwrap();
+        let directory = data_directory();
         let port = free_port();
         let certificates = match transport {
             Transport::Plain => None,
@@ -204,6 +209,16 @@ impl Redis {
     pub(crate) fn address(&self) -> String {
         let scheme = if self.certificates.is_some() { "rediss" } else { "redis" };
         format!("{scheme}://127.0.0.1:{}", self.port)
+    }
+
+    /// Returns a URL with which a node starts whatever the settings, and waits for no replica.
+    pub(crate) fn unchecked_address(&self) -> String {
+        format!("{}?{UNCHECKED}", self.address())
+    }
+
+    /// Returns a folder for the copies of lost sessions, which is removed with this server.
+    pub(crate) fn recovery_dir(&self) -> PathBuf {
+        self.directory.path().join("recovery")
     }
 
     /// Starts the server process on the existing data directory, and waits until it is ready.
@@ -261,6 +276,13 @@ impl Drop for Redis {
             let _ = server.wait();
         }
     }
+}
+
+/// Creates a directory in memory, where syncing takes no time, unless that is as small as in a container.
+fn data_directory() -> TempDir {
+    const MEMORY: &str = "/dev/shm";
+    let has_room = statvfs(MEMORY).is_ok_and(|space| space.f_bavail * space.f_frsize > 2 << 30);
+    if has_room { tempfile::tempdir_in(MEMORY) } else { tempfile::tempdir() }.unwrap()
 }
 
 pub(crate) fn free_port() -> u16 {

@@ -57,13 +57,14 @@ export async function startServer(flags = [], variables = {}) {
   return { url: match[1], ...server };
 }
 
-/** Starts Redis on a free port, without persistence. */
+/** Starts Redis on a free port, with the settings that a node requires. */
 export async function startRedis() {
   const probe = createServer().listen(0, '127.0.0.1');
   await once(probe, 'listening');
   const { port } = probe.address();
   await once(probe.close(), 'close');
-  const flags = ['--bind', '127.0.0.1', '--port', String(port), '--save', ''];
+  const persistence = ['--save', '', '--appendonly', 'yes', '--appendfsync', 'always'];
+  const flags = ['--bind', '127.0.0.1', '--port', String(port), ...persistence];
   const { match, ...redis } = await start('redis-server', flags, {}, /Ready to accept connections/);
   return { url: `redis://127.0.0.1:${port}`, ...redis };
 }

@@ -42,12 +42,15 @@ def backend(request: pytest.FixtureRequest) -> Backend:
 
 
 @pytest.fixture
-def redis() -> Iterator[str]:
-    """The URL of a Redis server without persistence."""
+def redis(tmp_path_factory: pytest.TempPathFactory, monkeypatch: pytest.MonkeyPatch) -> Iterator[str]:
+    """The URL of a Redis server with the settings that a node requires."""
+    folder = tmp_path_factory.mktemp("redis")
+    monkeypatch.setenv("WEIR_RECOVERY_DIR", str(folder / "recovery"))
     with socket.create_server(("127.0.0.1", 0)) as free:
         port = free.getsockname()[1]
-    command = ["redis-server", "--bind", "127.0.0.1", "--port", str(port), "--save", "", "--appendonly", "no"]
-    process = subprocess.Popen(command, stdout=subprocess.PIPE)
+    command = ["redis-server", "--bind", "127.0.0.1", "--port", str(port), "--save", ""]
+    command += ["--appendonly", "yes", "--appendfsync", "always"]
+    process = subprocess.Popen(command, cwd=folder, stdout=subprocess.PIPE)
     assert any(b"Ready to accept" in line for line in process.stdout)
     yield f"redis://127.0.0.1:{port}"
     process.kill()

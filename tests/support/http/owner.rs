@@ -49,7 +49,7 @@ pub(crate) struct Owner {
 impl Owner {
     /// Starts Redis and an owner node with additional `weir serve` arguments.
     pub(crate) fn start(arguments: &[&str]) -> Self {
-        let redis = Redis::with_settings(vec!["--appendfsync".into(), "no".into()]);
+        let redis = Redis::start();
         let mut command = Command::new(env!("CARGO_BIN_EXE_weir"));
         command.args(["serve", "--port", "0", "--store", &redis.address()]).args(arguments);
         Self { process: Process::spawn_and_await_listening(&mut command), redis }
@@ -112,9 +112,9 @@ impl Owner {
             lease: LEASE,
             key,
         };
-        Box::new(
-            RedisStorage::open(&self.store_url(), Duration::from_secs(3_600), identity).unwrap(),
-        )
+        let time_to_live = Duration::from_secs(3_600);
+        let copies = self.redis.recovery_dir();
+        Box::new(RedisStorage::open(&self.store_url(), time_to_live, identity, copies).unwrap())
     }
 }
 

@@ -3,7 +3,6 @@
 //! In [relayed mode](super::owner), a request for a server without a store starts two processes. The test
 //! connects to a *relay node*, which forwards its requests to the [`Owner`] that runs the sessions.
 
-use std::ffi::OsStr;
 use std::io::{BufRead, BufReader, Read};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpStream};
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
@@ -18,6 +17,9 @@ use crate::support::wait::eventually;
 
 /// API key for reading the health statistics of a relay node that requires authentication.
 pub(crate) const OPERATOR_KEY: &str = "weir_operator-of-the-front";
+
+/// The `XDG_STATE_HOME` of a server whose test does not choose one. A node with Redis writes there.
+pub(crate) const STATE_HOME: &str = env!("CARGO_TARGET_TMPDIR");
 
 /// With port 0, the operating system chooses a free port.
 const ANY_LOCAL_PORT: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
@@ -66,6 +68,7 @@ impl Process {
     pub(crate) fn start_without_waiting(address: SocketAddr, arguments: &[&str]) -> Self {
         let mut command = weir_command();
         command.args(["serve", "--bind", &address.to_string()]).args(arguments);
+        command.env("XDG_STATE_HOME", STATE_HOME);
         let mut process =
             Self::from_child(command.stdout(Stdio::null()).stderr(Stdio::piped()).spawn().unwrap());
         process.address = address;
@@ -133,10 +136,12 @@ impl Process {
     /// The server has no store unless the command chooses one, or a home for the default store. No test
     /// may write to the developer's own.
     pub(crate) fn spawn_and_await_listening(command: &mut Command) -> Self {
-        let locates_store =
-            |name| ["WEIR_STORE", "XDG_STATE_HOME", "HOME"].map(OsStr::new).contains(&name);
-        if !command.get_envs().any(|(name, _)| locates_store(name)) {
-            command.env("WEIR_STORE", "none");
+        let sets = |variable: &str| command.get_envs().any(|(name, _)| name == variable);
+        if !sets("XDG_STATE_HOME") && !sets("HOME") {
+            if !sets("WEIR_STORE") {
+                command.env("WEIR_STORE", "none");
+            }
+            command.env("XDG_STATE_HOME", STATE_HOME);
         }
 
         let mut child = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
