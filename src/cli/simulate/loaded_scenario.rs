@@ -2,7 +2,6 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
 use weir_protocol::parse::spelling::closest;
 use weir_runtime::seeded_bug::SeededBug;
@@ -68,18 +67,6 @@ impl LoadedScenario {
     /// Returns the reasons why the scenario itself may have caused the violations in `findings`.
     pub(crate) fn exceeded_tolerances(&self, findings: &Findings) -> Vec<String> {
         if findings.violations.is_empty() { vec![] } else { self.scenario.exceeded_tolerances() }
-    }
-
-    /// Returns a warning if a run that took `elapsed` has ended before one of the scenario's faults.
-    pub(crate) fn fault_warning(&self, elapsed: Duration) -> Option<String> {
-        let missed = self.scenario.faults.iter().filter(|fault| fault.at.0 > elapsed);
-        let first = missed.min_by_key(|fault| fault.at)?;
-        Some(format!(
-            "The run ended before the `{}` at {}, so that was not tested. Move it to a time at which a \
-             client is active.",
-            first.kind.as_str(),
-            first.at
-        ))
     }
 
     /// Returns the command that runs `seed`.

@@ -21,6 +21,7 @@ use weir_simulation::checks::findings::Violation;
 use weir_simulation::cluster::cpu::{Load, Utilization};
 use weir_simulation::runner::RunOutcome;
 use weir_simulation::scenario::Scenario;
+use weir_simulation::scenario::faults::FaultPlan;
 use weir_simulation::trace::details::Detail;
 use weir_telemetry::{LatencyClock, LatencyLog};
 
@@ -148,6 +149,25 @@ fn describe_failures(outcome: &RunOutcome) -> Vec<String> {
     violations.chain(misses).collect()
 }
 
+/// Describes each fault that has not happened in a run.
+fn describe_skipped_faults(outcome: &RunOutcome) -> Vec<String> {
+    let describe = |fault: &FaultPlan| {
+        let name = format!("the `{}` at {}", fault.kind.as_str(), fault.at);
+        if fault.at.0 > outcome.elapsed {
+            format!(
+                "The run ended before {name}, so that was not tested. Move it to a time at which a \
+                 client is active."
+            )
+        } else {
+            format!("Nothing happened for {name}, because it found nothing to act on.")
+        }
+    };
+    // A fault of all nodes is listed once for each.
+    let mut sentences = Vec::from_iter(outcome.skipped_faults.iter().map(describe));
+    sentences.dedup();
+    sentences
+}
+
 /// Returns whether all checks passed.
 fn simulate(arguments: &SimulateArguments, path: &PathBuf) -> Result<bool, String> {
     let SimulateArguments { trace, report, histograms, seed, .. } = arguments;
@@ -187,7 +207,7 @@ fn print_results(loaded: &LoadedScenario, seed: u64, outcome: &RunOutcome) {
     if let Some(utilization) = outcome.utilization {
         errln!("{}", describe_utilization(&loaded.scenario, utilization));
     }
-    if let Some(warning) = loaded.fault_warning(outcome.elapsed) {
+    for warning in describe_skipped_faults(outcome) {
         errln!("warning: {warning}");
     }
 

@@ -19,7 +19,9 @@ use crate::cli::report::swarm::Swarm;
 use crate::cli::report::timeline::{CLIENTS_LANE, Timeline, microseconds};
 use crate::cli::report::traffic::Traffic;
 use crate::cli::simulate::losses::{describe_losses, summarize_losses};
-use crate::cli::simulate::{LoadedScenario, describe_utilization, latency_log};
+use crate::cli::simulate::{
+    LoadedScenario, describe_skipped_faults, describe_utilization, latency_log,
+};
 use crate::cli::text::{format_duration, plural};
 
 const MAX_MESSAGES: usize = 50_000;
@@ -84,7 +86,7 @@ fn describe(
     }
     summary.extend(outcome.utilization.map(|shares| describe_utilization(scenario, shares)));
     if minimal.is_none() {
-        summary.extend(loaded.fault_warning(*elapsed));
+        summary.extend(describe_skipped_faults(outcome));
     }
     summary.extend(timeline.summary());
     summary.extend(describe_losses(&outcome.findings));

@@ -9,6 +9,9 @@ use std::fmt;
 pub enum Invariant {
     AcknowledgedUpdatesSurvive,
     PendingUpdatesPersist,
+    LossReportsAreTrue,
+    LostSessionsStop,
+    LossesAreReported,
     UpdatesApplyOnce,
     QuorumsAreValid,
     ReplicasAreEqual,
@@ -33,7 +36,6 @@ pub enum Invariant {
     MinoritiesAreSilent,
     StreamsContinue,
     NamesAreStable,
-    LatestSessionHasName,
     DeletionsAreFinal,
     RequestsTakeOneHop,
     FalseReportsAreMasked,
@@ -45,9 +47,12 @@ pub enum Invariant {
 }
 
 impl Invariant {
-    pub const ALL: [Self; 35] = [
+    pub const ALL: [Self; 37] = [
         Self::AcknowledgedUpdatesSurvive,
         Self::PendingUpdatesPersist,
+        Self::LossReportsAreTrue,
+        Self::LostSessionsStop,
+        Self::LossesAreReported,
         Self::UpdatesApplyOnce,
         Self::QuorumsAreValid,
         Self::ReplicasAreEqual,
@@ -72,7 +77,6 @@ impl Invariant {
         Self::MinoritiesAreSilent,
         Self::StreamsContinue,
         Self::NamesAreStable,
-        Self::LatestSessionHasName,
         Self::DeletionsAreFinal,
         Self::RequestsTakeOneHop,
         Self::FalseReportsAreMasked,
@@ -89,6 +93,9 @@ impl Invariant {
         match self {
             Self::AcknowledgedUpdatesSurvive => "acknowledged-updates-survive",
             Self::PendingUpdatesPersist => "pending-updates-persist",
+            Self::LossReportsAreTrue => "loss-reports-are-true",
+            Self::LostSessionsStop => "lost-sessions-stop",
+            Self::LossesAreReported => "losses-are-reported",
             Self::UpdatesApplyOnce => "updates-apply-once",
             Self::QuorumsAreValid => "quorums-are-valid",
             Self::ReplicasAreEqual => "replicas-are-equal",
@@ -113,7 +120,6 @@ impl Invariant {
             Self::MinoritiesAreSilent => "minorities-are-silent",
             Self::StreamsContinue => "streams-continue",
             Self::NamesAreStable => "names-are-stable",
-            Self::LatestSessionHasName => "latest-session-has-name",
             Self::DeletionsAreFinal => "deletions-are-final",
             Self::RequestsTakeOneHop => "requests-take-one-hop",
             Self::FalseReportsAreMasked => "false-reports-are-masked",
@@ -134,6 +140,17 @@ impl Invariant {
             Self::PendingUpdatesPersist => {
                 "An update acknowledged as pending is durable within the promised time, unless \
                  the store fails or the node stops first."
+            }
+            Self::LossReportsAreTrue => {
+                "A session is reported as lost only if the store has lost acknowledged data of it."
+            }
+            Self::LostSessionsStop => {
+                "After the store has lost a durable version, the owner acknowledges no later one, and \
+                 does not continue from the older records."
+            }
+            Self::LossesAreReported => {
+                "An owner that still runs reports a lost version, and saves a copy with every \
+                 durable update if the session is in its memory."
             }
             Self::UpdatesApplyOnce => {
                 "No update is applied twice, despite retries, replays and failovers."
@@ -214,14 +231,8 @@ impl Invariant {
             Self::NamesAreStable => {
                 "Every node resolves a name to the session that was created with it."
             }
-            Self::LatestSessionHasName => {
-                "No node resolves a name to an earlier session while the later one's binding \
-                 exists in the store or on a node with a lease; once that node returns, all \
-                 resolve it to the later one."
-            }
             Self::DeletionsAreFinal => {
-                "A deleted session is not served while its deletion exists in the store or on a \
-                 node with a lease, nor once that node returns."
+                "No node serves a session after its deletion was acknowledged."
             }
             Self::RequestsTakeOneHop => "A relayed request is never relayed again.",
             Self::FalseReportsAreMasked => {

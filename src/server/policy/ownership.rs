@@ -15,6 +15,9 @@
 use std::ops::Range;
 use std::time::Duration;
 
+/// The lease of a node, unless its operator or a simulated scenario sets another.
+pub const DEFAULT_LEASE: Duration = Duration::from_secs(3);
+
 /// Returns the time between two renewals of a lease that lasts for `lease`.
 pub fn renewal_interval(lease: Duration) -> Duration {
     lease / 3

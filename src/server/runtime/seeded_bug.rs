@@ -50,8 +50,20 @@ pub enum SeededBug {
     TakesOverFromLiveOwner,
     /// A node that has lost its lease keeps serving sessions that other nodes have taken over.
     ContinuesWithoutLease,
-    /// Data that the store has lost is still treated as durable.
+    /// A write is acknowledged as durable although the store has lost the ones before it.
     IgnoresStoreDataLoss,
+    /// An owner ends a session that the store has lost without reporting that.
+    HidesLoss,
+    /// An owner does not save its copy of a session that the store has lost.
+    DiscardsCopy,
+    /// A session is restored from records that its last owner has marked as behind.
+    RestoresOlderRecords,
+    /// A node reports a session as lost when another one has taken it over.
+    ReportsTakeoverAsLoss,
+    /// A new session is stored before its name is bound.
+    StoresBeforeBinding,
+    /// A name is freed although its session is not marked as deleted.
+    FreesNameWithoutMarker,
     /// An update without an idempotency key is retried when its response is lost.
     RetriesUnkeyedUpdates,
     /// A relayed stream skips one frame when it resumes.
@@ -105,7 +117,7 @@ pub enum SeededBug {
 }
 
 impl SeededBug {
-    pub const ALL: [Self; 42] = [
+    pub const ALL: [Self; 48] = [
         Self::AcknowledgesTooEarly,
         Self::PersistsTooLate,
         Self::SkipsDeduplication,
@@ -125,6 +137,12 @@ impl SeededBug {
         Self::TakesOverFromLiveOwner,
         Self::ContinuesWithoutLease,
         Self::IgnoresStoreDataLoss,
+        Self::HidesLoss,
+        Self::DiscardsCopy,
+        Self::RestoresOlderRecords,
+        Self::ReportsTakeoverAsLoss,
+        Self::StoresBeforeBinding,
+        Self::FreesNameWithoutMarker,
         Self::RetriesUnkeyedUpdates,
         Self::RelaysOneTooLate,
         Self::RelaysTwice,

@@ -40,15 +40,13 @@ pub(crate) struct SequenceChecker {
     conflated: u64,
     /// Whether the subscriber was notified that it may have missed frames.
     gap_reported: bool,
-    /// Number of times that the numbers have started over.
-    restarts: usize,
 }
 
 impl SequenceChecker {
-    /// Lets the numbers start over at `frame`, at most once for each of the session's `rollbacks`.
-    pub(crate) fn allow_restart(&mut self, frame: &Frame, rollbacks: usize) {
-        if frame.sequence.0 < self.last && self.restarts < rollbacks {
-            *self = Self { restarts: self.restarts + 1, ..Self::default() };
+    /// Lets the numbers start over at `frame`, as they may after the store has rolled the session back.
+    pub(crate) fn allow_restart(&mut self, frame: &Frame) {
+        if frame.sequence.0 < self.last {
+            *self = Self::default();
         }
     }
 

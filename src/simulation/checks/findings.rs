@@ -23,37 +23,25 @@ pub struct Violation {
     pub at: Duration,
 }
 
-/// Why a client missed durable data although no node was at fault. Each cause requires the store to
-/// lose or corrupt data that it has acknowledged, and is listed in `docs/operations/guarantees.md`.
+/// A fault that has destroyed data which the store had acknowledged.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum LossCause {
-    Corrupted,
-    NotInMemory,
-    OwnerFailed,
-    UnavailableAtShutdown,
-    /// The owner was frozen or could not reach the store, which other nodes cannot tell from a crash.
-    OwnerCutOff,
-    /// Two primaries have acknowledged different histories of a session, which requires `replicas: 0`.
-    /// The store then lost its own, and had no means to reject the other.
+    Erased,
+    /// Requires `replicas: 0`.
+    StaleReplica,
+    /// Requires `replicas: 0`.
     TwoPrimaries,
-    /// Two primaries have given one name to different sessions, which requires `replicas: 0`.
-    NameGivenTwice,
+    /// Comes last, because it is the only cause that does not roll the store back.
+    Corrupted,
 }
 
 impl LossCause {
     pub fn description(self) -> &'static str {
         match self {
+            Self::Erased => "the store was erased",
+            Self::StaleReplica => "the store promoted a replica that was behind",
+            Self::TwoPrimaries => "the store discarded the writes of a former primary",
             Self::Corrupted => "the store corrupted a record",
-            Self::NotInMemory => "the store lost data of a session that was not in memory",
-            Self::OwnerFailed => "the store lost data, and the owner failed before rewriting it",
-            Self::UnavailableAtShutdown => {
-                "the store lost data, and was full or unreachable while the owner shut down"
-            }
-            Self::OwnerCutOff => "the store lost data, and the owner's lease expired meanwhile",
-            Self::TwoPrimaries => {
-                "the store lost data, and a node from a former primary rewrote it first"
-            }
-            Self::NameGivenTwice => "two primaries gave one name to different sessions",
         }
     }
 }
@@ -70,7 +58,7 @@ pub enum LossReason {
     /// The session ended with an error, such as corrupted memory, which its stream has reported.
     SessionFailed,
     Store(LossCause),
-    /// Nothing excuses the loss, so it is a violation too.
+    /// No fault has destroyed the data, so the loss is a violation too.
     BrokenPromise,
 }
 

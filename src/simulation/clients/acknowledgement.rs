@@ -10,8 +10,6 @@ use weir_runtime::moment::Moment;
 use weir_session::messages::UpdateVerdicts;
 use weir_session::solve::UpdateVerdict;
 
-use crate::cluster::store::Rollback;
-
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Acknowledgement {
     pub version: SystemVersion,
@@ -75,18 +73,8 @@ impl Acknowledgement {
         Some(Self { version, sent_at, is_durable })
     }
 
-    /// Returns the rollback that has destroyed the update, if any.
-    pub(crate) fn excuse<'a>(&self, rollbacks: &'a [Rollback]) -> Option<&'a Rollback> {
-        rollbacks.iter().find(|rollback| rollback.includes(self.version, self.sent_at))
-    }
-
-    /// Returns whether a state of `epoch` must include the update. After a rollback, an epoch no
-    /// longer identifies the process that has the pending updates.
-    pub(crate) fn must_survive(&self, epoch: u64, rollbacks: &[Rollback]) -> bool {
-        if self.is_durable {
-            self.excuse(rollbacks).is_none()
-        } else {
-            epoch_of(self.version.0) == epoch && rollbacks.is_empty()
-        }
+    /// Returns whether a state of `epoch` must include the update, unless the store was rolled back.
+    pub(crate) fn must_survive(&self, epoch: u64) -> bool {
+        self.is_durable || epoch_of(self.version.0) == epoch
     }
 }

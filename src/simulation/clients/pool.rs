@@ -10,7 +10,7 @@ use std::time::Duration;
 use rand::RngExt;
 use rand_chacha::ChaCha8Rng;
 use weir_policy::durability::Persistence;
-use weir_policy::ids::{NodeId, SessionId, SystemVersion};
+use weir_policy::ids::{NodeId, SessionId, SessionName, SystemVersion};
 use weir_protocol::stream::frame::Frame;
 use weir_runtime::clock::Clock;
 use weir_runtime::event::Event;
@@ -24,7 +24,6 @@ use weir_session::solve::UpdateVerdict;
 use crate::checks::findings::LossCause;
 use crate::cluster::injector::PlannedInjector;
 use crate::cluster::machine::{Machine, Process};
-use crate::cluster::store::{ChangeKind, Excuse, Rollback};
 use crate::scenario::faults::FaultKind;
 use crate::trace::Trace;
 use crate::trace::labels::{ClientResponse, frame_label};
@@ -302,39 +301,26 @@ impl MachinePool {
         self.machines.iter().map(Machine::injector)
     }
 
-    /// Returns the versions of a session that injected faults have destroyed for good.
-    pub(crate) fn rollbacks(&self, session: SessionId) -> Vec<Rollback> {
-        self.machines[0].store().map_or(vec![], |store| store.rollbacks(session))
-    }
-
-    /// Returns whether the store knows a session, and has accepted a record of it at some time.
+    /// Returns whether the store has acknowledged a write of `session`.
     pub(crate) fn has_persisted(&self, session: SessionId) -> bool {
         self.machines[0].store().is_some_and(|store| store.has_persisted(session))
     }
 
-    /// Returns why a node may report a stored session as missing, or `None` if no node may.
-    pub(crate) fn absence_cause(&self, session: SessionId) -> Option<LossCause> {
-        self.machines[0].store()?.absence_cause(session)
+    /// Returns a fault that has destroyed acknowledged data of `session`. Without one, a client may miss
+    /// nothing.
+    pub(crate) fn loss_cause(&self, session: SessionId) -> Option<LossCause> {
+        self.machines[0].store()?.loss_cause(session)
     }
 
-    /// Returns why a request that was sent at `sent_at` may miss a change of `session` that the store
-    /// has lost. An author that returns ends its excuse, one lease after all faults are over.
-    pub(crate) fn excuse(
-        &self,
-        session: SessionId,
-        kind: ChangeKind,
-        sent_at: Moment,
-    ) -> Option<LossCause> {
-        let store = self.machines[0].store()?;
-        if kind == ChangeKind::Binding && store.is_displaced(session) {
-            return Some(LossCause::NameGivenTwice);
-        }
+    /// Returns a fault that has undone an acknowledged change of `name`.
+    pub(crate) fn name_loss_cause(&self, name: SessionName) -> Option<LossCause> {
+        self.machines[0].store()?.name_loss_cause(name)
+    }
 
-        let margin = store.lease()? + self.clock.now().since(sent_at);
-        let is_valid = |excuse: &Excuse| {
-            excuse.repeated_at.is_none_or(|at| self.healthy_time_since(at) <= margin)
-        };
-        store.excuses(session, kind).into_iter().find(is_valid).map(|excuse| excuse.cause)
+    /// Returns whether the store has gone back to an earlier state of `session`, or to none. A version then
+    /// no longer identifies a state.
+    pub(crate) fn is_rolled_back(&self, session: SessionId) -> bool {
+        self.machines[0].store().is_some_and(|store| store.is_rolled_back(session))
     }
 
     /// Returns the processes that are running.

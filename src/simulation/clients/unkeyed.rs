@@ -14,7 +14,6 @@ use weir_solver::{Change, Update};
 
 use crate::checks::findings::CheckFailure;
 use crate::clients::acknowledgement::Acknowledgement;
-use crate::cluster::store::Rollback;
 
 /// Tracks the outcomes of the updates that a simulated client has sent to one session without an
 /// idempotency key, to check that none is applied twice or wrongly lost.
@@ -66,26 +65,14 @@ impl UnkeyedUpdates {
         });
     }
 
-    pub(crate) fn acknowledgements(&self) -> impl Iterator<Item = &Acknowledgement> {
-        self.outcomes.iter().filter_map(|outcome| match outcome {
-            Outcome::Accepted(acknowledgement) => Some(acknowledgement),
-            Outcome::Unknown | Outcome::Rejected => None,
-        })
-    }
-
     /// Returns the sum of the unkeyed updates that are applied in a solved state of `epoch`.
     /// `residual` is that state's `b − A x` for a `b` without any unkeyed updates.
     ///
     /// # Errors
     /// Returns a failure if the number applied in a row is inconsistent with the responses.
-    pub(crate) fn applied_sum(
-        &self,
-        residual: &[f64],
-        epoch: u64,
-        rollbacks: &[Rollback],
-    ) -> Result<Update, CheckFailure> {
+    pub(crate) fn applied_sum(&self, residual: &[f64], epoch: u64) -> Result<Update, CheckFailure> {
         let must_be_applied = |outcome: &&Outcome| match **outcome {
-            Outcome::Accepted(acknowledgement) => acknowledgement.must_survive(epoch, rollbacks),
+            Outcome::Accepted(acknowledgement) => acknowledgement.must_survive(epoch),
             Outcome::Unknown | Outcome::Rejected => false,
         };
 
@@ -123,8 +110,7 @@ mod tests {
     fn applied_count_must_match_outcome() {
         let check = |outcome, allowed: &[u8]| {
             let sent = UnkeyedUpdates { order: 1, outcomes: vec![outcome] };
-            let found =
-                (0..3).filter(|count| sent.applied_sum(&[-f64::from(*count)], 1, &[]).is_ok());
+            let found = (0..3).filter(|count| sent.applied_sum(&[-f64::from(*count)], 1).is_ok());
             assert_eq!(found.collect::<Vec<u8>>(), allowed, "{outcome:?}");
         };
         let accepted = |epoch, is_durable| {

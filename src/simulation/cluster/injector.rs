@@ -92,6 +92,11 @@ impl PlannedInjector {
         self.pending().worker_failures += 1;
     }
 
+    /// Returns the number of requested worker panics that have not happened yet.
+    pub(crate) fn pending_worker_failures(&self) -> u32 {
+        self.pending().worker_failures
+    }
+
     pub(crate) fn slow_down_for(&self, now: Moment, duration: Duration) {
         let pending = &mut *self.pending();
         pending.slow_until = pending.slow_until.max(now.after(duration));
@@ -154,17 +159,11 @@ impl FaultInjector for PlannedInjector {
         if now < self.pending().slow_until { SLOWDOWN_FACTOR } else { 1 }
     }
 
-    fn should_fail_worker(&self, session: SessionId) -> bool {
+    fn should_fail_worker(&self, _: SessionId) -> bool {
         let worker_failures = &mut self.pending().worker_failures;
-        if *worker_failures == 0 {
-            return false;
-        }
-
-        *worker_failures -= 1;
-        if let Some(store) = &self.store {
-            store.record_worker_failure(self.node, session);
-        }
-        true
+        let is_due = *worker_failures > 0;
+        *worker_failures -= u32::from(is_due);
+        is_due
     }
 
     fn should_fill_queues(&self, now: Moment) -> bool {

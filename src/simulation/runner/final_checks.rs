@@ -1,7 +1,8 @@
 //! The invariants that are checked once, at the end of a run.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
+use std::time::Duration;
 
 use weir_policy::invariants::Invariant;
 use weir_runtime::event::Event;
@@ -9,10 +10,13 @@ use weir_runtime::recorder::Record;
 
 use super::Simulation;
 use crate::checks::findings::{CheckFailure, Findings, SharedFindings};
+use crate::checks::losses::check_reports;
 use crate::clients::storm::StormTarget;
 use crate::cluster::audit::Auditor;
 use crate::cluster::injector::{AppliedContent, AppliedUpdate};
-use crate::cluster::machine::Machine;
+use crate::cluster::machine::{FaultStats, Machine};
+use crate::cluster::store::Store;
+use crate::scenario::faults::{FaultKind, FaultPlan};
 use crate::scenario::session_plan::SessionPlan;
 use crate::trace::{TraceEntry, TraceLog};
 
@@ -30,6 +34,41 @@ impl Simulation {
         validators.auditor.check(log, store, &mut findings.borrow_mut());
     }
 
+    /// Checks what the nodes have written to the store, and how they have reacted to its losses.
+    pub(super) fn check_store(&self, log: &TraceLog, store: &Store, findings: &mut Findings) {
+        let records = Vec::from_iter(log.entries().iter().filter_map(|entry| match entry {
+            TraceEntry::Event(record) => Some(record),
+            TraceEntry::Frame { .. } | TraceEntry::Note { .. } => None,
+        }));
+
+        store.check_names(findings);
+        let is_rolled_back = |session| store.is_rolled_back(session);
+        check_reports(&records, is_rolled_back, &store.stopped_epochs(), findings);
+        for loss in store.owner_losses() {
+            loss.check(&records, &self.ledger, findings);
+        }
+    }
+
+    /// Returns the faults that have not happened in a run that has ended after `elapsed`, and has `counted`
+    /// those that have.
+    pub(super) fn skipped_faults(
+        &self,
+        machines: &[Machine],
+        counted: &BTreeMap<FaultKind, FaultStats>,
+        elapsed: Duration,
+    ) -> Vec<FaultPlan> {
+        let mut injected = Vec::from_iter(machines.iter().flat_map(Machine::injected_faults));
+        let is_skipped = |fault: &&FaultPlan| {
+            // A lie needs a message to change.
+            if fault.kind.is_byzantine() || fault.kind.is_of_clients() {
+                return fault.at.0 > elapsed || !counted.contains_key(&fault.kind);
+            }
+            let position = injected.iter().position(|other| other == *fault);
+            position.map(|position| injected.remove(position)).is_none()
+        };
+        self.scenario.faults.iter().filter(is_skipped).cloned().collect()
+    }
+
     /// Counts the acknowledged data that is lost, and checks that it was not promised to survive.
     pub(super) fn count_losses(
         &self,
@@ -41,10 +80,8 @@ impl Simulation {
         self.ledger.settle(
             self.clock().now(),
             log.session_names(),
-            |session| store.map(|store| store.stored_state(session)).unwrap_or_default(),
-            |session, version, node| {
-                store.map(|store| store.report(session, version, node)).unwrap_or_default()
-            },
+            |session| store.map(|store| store.final_state(session)).unwrap_or_default(),
+            |session, node| store.map(|store| store.report(session, node)).unwrap_or_default(),
             &mut findings.borrow_mut(),
         );
     }
@@ -70,14 +107,6 @@ impl Simulation {
             findings.record(&[invariant], &expected.source, failure);
         }
     }
-}
-
-/// Checks that no client has missed durable data, even through a fault of the store.
-pub(super) fn check_no_loss(findings: &SharedFindings) {
-    let invariant = Invariant::AcknowledgedUpdatesSurvive;
-    let excuse = findings.borrow_mut().losses.first().copied();
-    let failure = excuse.map(|cause| (invariant, cause.description().to_owned()));
-    findings.record(&[invariant], "the simulation", failure);
 }
 
 /// Checks that no request was relayed more than once.

@@ -35,15 +35,15 @@ impl Simulation {
             .collect();
 
         for (node, machine) in (0..).zip(&machines) {
-            let faults = scenario
-                .faults
-                .iter()
-                .filter(|fault| fault.node() == node)
-                .filter(|fault| !fault.kind.is_byzantine() && !fault.kind.is_of_clients())
-                .cloned()
-                .collect();
-            let machine = machine.clone();
-            actix_rt::spawn(async move { machine.run_faults(faults).await });
+            let faults = scenario.faults.iter().filter(|fault| {
+                fault.node() == node && !fault.kind.is_byzantine() && !fault.kind.is_of_clients()
+            });
+            // The faults of the store do not wait for a node that is down.
+            let (of_store, of_node) = faults.cloned().partition(|fault| fault.kind.needs_store());
+            for faults in [of_node, of_store] {
+                let machine = machine.clone();
+                actix_rt::spawn(async move { machine.run_faults(faults).await });
+            }
         }
         machines
     }

@@ -25,7 +25,7 @@ use weir_runtime::moment::Moment;
 use weir_runtime::seeded_bug::SeededBug;
 use weir_runtime::timeline::Timeline;
 
-use self::final_checks::{check_hops, check_no_loss, first_difference};
+use self::final_checks::{check_hops, first_difference};
 use self::templates::{SessionTemplate, build_templates};
 use crate::checks::findings::{Findings, SharedFindings, Violation};
 use crate::checks::losses::LossLedger;
@@ -36,7 +36,7 @@ use crate::cluster::machine::{FaultStats, Machine};
 use crate::cluster::validators::SimulatedValidators;
 use crate::scenario::Scenario;
 use crate::scenario::error::ScenarioError;
-use crate::scenario::faults::FaultKind;
+use crate::scenario::faults::{FaultKind, FaultPlan};
 use crate::scenario::system_plan::SystemError;
 use crate::trace::details::Detail;
 use crate::trace::request_log::RequestLog;
@@ -66,6 +66,8 @@ pub struct RunOutcome {
     pub findings: Findings,
     /// Statistics on the injected faults, by kind.
     pub faults: BTreeMap<FaultKind, FaultStats>,
+    /// The scheduled and random faults that have not happened, for example because the run ended first.
+    pub skipped_faults: Vec<FaultPlan>,
     /// The clients' requests for streams, updates, verifications and fresh certificates.
     pub requests: Vec<ClientRequest>,
     /// A description of each of the scenario's `objectives` that the run has missed.
@@ -241,10 +243,14 @@ impl Simulation {
         clock.sleep(GRACE_PERIOD).await;
         let log = self.trace.finish();
         let requests = self.requests.finish(Moment::default().after(elapsed));
-        let mut faults = self.byzantine_fault_stats();
+        let faults = self.fault_stats(&machines);
+        let skipped_faults = self.skipped_faults(&machines, &faults, elapsed);
 
         check_hops(&log, &mut findings.borrow_mut());
         self.check_certificates(&log, &machines, &storm_targets, &findings);
+        if let Some(store) = machines[0].store() {
+            self.check_store(&log, store, &mut findings.borrow_mut());
+        }
         self.check_clients_finished(&labels, &completed, &findings);
         self.check_expectations(&log, &findings);
         self.count_losses(&log, &machines, &findings);
@@ -252,13 +258,7 @@ impl Simulation {
             let leak = check_for_leaks(&machines, &clock).await;
             findings.record(&[Invariant::NoLeaks], "the simulation", leak);
         }
-        if self.scenario.promises_no_loss() {
-            check_no_loss(&findings);
-        }
 
-        for (kind, stats) in machines.iter().flat_map(Machine::fault_stats) {
-            faults.entry(kind).or_default().merge(stats);
-        }
         let findings = std::mem::take(&mut *findings.borrow_mut());
         let objectives = self.scenario.objectives.iter();
         let missed_objectives =
@@ -270,6 +270,7 @@ impl Simulation {
             clients: labels.len(),
             findings,
             faults,
+            skipped_faults,
             utilization: utilization(&machines, &requests),
             requests,
             missed_objectives,
@@ -302,12 +303,15 @@ impl Simulation {
         completed
     }
 
-    fn byzantine_fault_stats(&self) -> BTreeMap<FaultKind, FaultStats> {
+    fn fault_stats(&self, machines: &[Machine]) -> BTreeMap<FaultKind, FaultStats> {
         let mut faults: BTreeMap<FaultKind, FaultStats> = BTreeMap::new();
         if let Some(validators) = &self.validators {
             for (kind, count) in validators.adversary.fault_counts() {
                 faults.entry(kind).or_default().count = count;
             }
+        }
+        for (kind, stats) in machines.iter().flat_map(Machine::fault_stats) {
+            faults.entry(kind).or_default().merge(stats);
         }
         faults
     }

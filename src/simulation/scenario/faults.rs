@@ -340,11 +340,6 @@ impl FaultKind {
         matches!(self, WorkerPanic | PrimaryFails | StoreLosesAll | BitFlip | TornRecord)
     }
 
-    /// Returns whether the fault destroys stored data, which no replica protects against.
-    pub(crate) fn destroys_data(self) -> bool {
-        matches!(self, Self::StoreLosesAll | Self::BitFlip | Self::TornRecord)
-    }
-
     pub(crate) fn needs_store(self) -> bool {
         let local = [Self::StoreDown, Self::StoreSlow, Self::BitFlip, Self::TornRecord];
         local.contains(&self) || self.needs_shared_store()

@@ -26,6 +26,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use weir_policy::durability::Durability;
 use weir_policy::ids::NodeId;
+use weir_policy::ownership::DEFAULT_LEASE;
 use weir_runtime::client_request::ClientRequest;
 use weir_runtime::entropy::Entropy;
 
@@ -70,8 +71,8 @@ pub struct Scenario {
     /// omitted if `expect` is not empty.
     #[serde(default, skip_serializing_if = "is_default")]
     pub sessions: Vec<SessionPlan>,
-    /// Faults to inject at fixed times. A run ends when its clients have finished, and later faults
-    /// are not injected.
+    /// Faults to inject at fixed times. A run ends when its clients have finished, and names the
+    /// faults that have not happened.
     #[serde(default, skip_serializing_if = "is_default")]
     pub faults: Vec<FaultPlan>,
     /// Additional faults generated from the seed.
@@ -191,7 +192,8 @@ pub struct StorePlan {
     /// considered dead.
     pub lease: ScenarioDuration,
     /// Number of the shared store's two replicas that must acknowledge a write, like
-    /// `?replicas=N` in a Redis URL. With 1 or 2, no failover or partition may lose anything.
+    /// `?replicas=N` in a Redis URL. 0 is unsafe: a failover or a partition can then lose
+    /// acknowledged writes.
     pub replicas: u8,
     /// Time after which the replicas receive a write for which no client waits.
     pub replica_lag: ScenarioDuration,
@@ -205,8 +207,8 @@ impl Default for StorePlan {
             latency: milliseconds(1),
             bandwidth: None,
             capacity: None,
-            lease: milliseconds(3_000),
-            replicas: 0,
+            lease: ScenarioDuration(DEFAULT_LEASE),
+            replicas: 1,
             replica_lag: milliseconds(100),
         }
     }
@@ -450,12 +452,6 @@ impl Scenario {
         let byzantine = byzantine.flat_map(|random| random.kinds(FaultKind::BYZANTINE));
         let storms = self.random_storms.as_ref().map(|_| FaultKind::CostStorm);
         planned.chain(random).chain(storms).chain(byzantine).collect()
-    }
-
-    /// Returns whether the settings promise that no durable data is lost under the scenario's faults.
-    pub fn promises_no_loss(&self) -> bool {
-        let waits_for_replicas = self.node.store.is_some_and(|store| store.replicas > 0);
-        waits_for_replicas && !self.fault_kinds().into_iter().any(FaultKind::destroys_data)
     }
 }
 

@@ -16,7 +16,7 @@ use weir_runtime::recorder::Record;
 
 /// What the store has of a session at the end of a run.
 #[derive(Debug, Clone, Copy, Default)]
-pub(crate) struct StoredState {
+pub(crate) struct FinalState {
     /// The latest version of its records, if it has readable ones.
     pub version: Option<SystemVersion>,
     pub was_deleted: bool,
@@ -61,6 +61,8 @@ struct Position {
 enum End {
     /// The session has left the node's memory, and continues only from the store.
     Left,
+    /// The store has lost the session, and its owner has stopped it.
+    Lost,
     /// The session has ended with an error, and its data is removed.
     Failed,
     /// The session has ended as its client intended, for example by a deletion.
@@ -69,8 +71,8 @@ enum End {
 
 impl From<EndReason> for End {
     fn from(reason: EndReason) -> Self {
-        use EndReason::{Corrupted, Draining, Evicted, InternalError, MemoryBudget, Moved};
-        if matches!(reason, Draining | Evicted | Moved) {
+        use EndReason::{Corrupted, Draining, Evicted, InternalError, Lost, MemoryBudget, Moved};
+        if matches!(reason, Draining | Evicted | Lost | Moved) {
             Self::Left
         } else if matches!(reason, Corrupted | InternalError | MemoryBudget) {
             Self::Failed
@@ -96,6 +98,12 @@ impl Lineage {
                 }
             }
             Event::SessionEnded { reason, .. } => self.end(node, at, reason.into()),
+            Event::SessionLost { .. } => {
+                if let Some(residence) = self.latest_on(node) {
+                    let ended_at = residence.end.map_or(at, |(ended_at, _)| ended_at);
+                    residence.end = Some((ended_at, End::Lost));
+                }
+            }
             _ => {}
         }
     }
@@ -123,7 +131,7 @@ impl Lineage {
 
     /// Determines the surviving versions: those of the `stored` state, and of each residence that
     /// is still in memory or has finished.
-    pub(super) fn conclude(&mut self, stored: StoredState, now: Moment) {
+    pub(super) fn conclude(&mut self, stored: FinalState, now: Moment) {
         let mut survivors = vec![];
         if let Some(version) = stored.version {
             self.note_version(version);
@@ -134,7 +142,7 @@ impl Lineage {
                 None | Some((_, End::Finished)) => true,
                 // A session can be deleted while it is in the store only.
                 Some((_, End::Left)) => stored.was_deleted && index + 1 == self.0.len(),
-                Some((_, End::Failed)) => false,
+                Some((_, End::Lost | End::Failed)) => false,
             };
             survivors.extend(survives.then(|| self.tip(index)));
         }

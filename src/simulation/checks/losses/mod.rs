@@ -5,8 +5,12 @@
 //! client therefore enters its acknowledgements in one [`LossLedger`], and the machines enter what
 //! happens to the sessions. At the end of the run, the `lineage` of each session shows which of
 //! them are in no surviving state.
+//!
+//! There are two rules. Unless a fault has destroyed data of a session, none of its durable updates is
+//! lost. If one has, an owner that still runs serves nothing wrong, and reports the loss (`owners`).
 
 mod lineage;
+mod owners;
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
@@ -19,14 +23,15 @@ use weir_policy::invariants::Invariant;
 use weir_runtime::moment::Moment;
 use weir_runtime::recorder::Record;
 
-pub(crate) use self::lineage::StoredState;
+pub(crate) use self::lineage::FinalState;
 use self::lineage::{Lineage, LostVersion};
+pub(crate) use self::owners::{OwnerLoss, StoppedEpoch, check_reports};
 use crate::checks::findings::{CheckFailure, Findings, LossCause, LossCount, LossReason};
 
 /// What the store knows about a loss.
 #[derive(Default)]
 pub(crate) struct StoreReport {
-    /// The injected fault that has destroyed the stored version, if any.
+    /// The injected fault that has destroyed data of the session, if any.
     pub cause: Option<LossCause>,
     /// The periods in which the node that accepted the update could not persist it in time.
     pub outages: Vec<RangeInclusive<Moment>>,
@@ -93,22 +98,28 @@ impl LossLedger {
         }
     }
 
+    /// Returns the versions of `session` that were acknowledged as durable.
+    fn durable_versions(&self, session: SessionId) -> Vec<SystemVersion> {
+        let sessions = self.sessions();
+        let receipts = sessions.get(&session).into_iter().flat_map(|ledger| &ledger.receipts);
+        let durable = receipts.filter(|receipt| receipt.promise == Some(Persistence::Durable));
+        durable.map(|receipt| receipt.version).collect()
+    }
+
     /// Adds the losses of a run that ends `now` to `findings`, and a violation for each session that
-    /// has lost more than it may. The two functions ask the store about a session or a version.
+    /// has lost more than it may. The two functions ask the store about a session.
     pub(crate) fn settle(
         &self,
         now: Moment,
         names: &BTreeMap<SessionId, String>,
-        stored_state: impl Fn(SessionId) -> StoredState,
-        store_report: impl Fn(SessionId, SystemVersion, NodeId) -> StoreReport,
+        final_state: impl Fn(SessionId) -> FinalState,
+        store_report: impl Fn(SessionId, NodeId) -> StoreReport,
         findings: &mut Findings,
     ) {
         let sessions = std::mem::take(&mut *self.sessions());
         for (session, mut ledger) in sessions {
-            ledger.lineage.conclude(stored_state(session), now);
-            let explain = |loss: &Loss| {
-                loss.reason(&store_report(session, loss.receipt.version, loss.lost.node))
-            };
+            ledger.lineage.conclude(final_state(session), now);
+            let explain = |loss: &Loss| loss.reason(&store_report(session, loss.lost.node));
 
             if let Some(loss) = ledger.lost_creation() {
                 let count = LossCount { updates: 0, sessions: 1, max_age: loss.age() };

@@ -31,7 +31,8 @@ impl Agents {
     /// Returns whether a state of `epoch` must still have `report`, or a later one of its agent.
     fn must_count(&self, machines: &MachinePool, report: &AppliedReport, epoch: u64) -> bool {
         let age = self.clock.now().since(report.acknowledgement.sent_at);
-        report.acknowledgement.must_survive(epoch, &machines.rollbacks(self.session))
+        report.acknowledgement.must_survive(epoch)
+            && !machines.is_rolled_back(self.session)
             && self.plan.time_to_live().is_none_or(|time_to_live| age < time_to_live)
     }
 

@@ -28,7 +28,9 @@ impl Client {
         checker: &mut SequenceChecker,
         model: &ReferenceModel,
     ) {
-        checker.allow_restart(frame, self.machines.rollbacks(frame.session_id).len());
+        if self.machines.is_rolled_back(frame.session_id) {
+            checker.allow_restart(frame);
+        }
         self.record_frame_check(process, checker.check_frame(frame));
         if let FrameBody::Solution(solution) = &frame.body
             && frame.system_version.0 == 0
@@ -92,7 +94,7 @@ impl Client {
             return;
         }
         let invariant = Invariant::AcknowledgedUpdatesSurvive;
-        match self.machines.absence_cause(session) {
+        match self.machines.loss_cause(session) {
             Some(cause) => self.log(self.findings.record_loss(cause, "the session")),
             None => {
                 let detail = "the session is gone, with durable updates of a storm".to_owned();
@@ -113,7 +115,7 @@ impl Client {
             return;
         }
         let is_durable =
-            self.machines.has_persisted(session) && self.machines.absence_cause(session).is_none();
+            self.machines.has_persisted(session) && self.machines.loss_cause(session).is_none();
         let may_end = match end {
             None => process.is_draining() || self.socket.aborted().now_or_never().is_some(),
             Some(EndReason::Draining) => process.is_draining(),

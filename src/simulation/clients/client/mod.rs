@@ -287,15 +287,9 @@ impl Client {
         actix_rt::spawn(async move {
             let label = || Label::new("Delete");
             let delete = || process.node.delete(session);
-            // A session that the store has lost can return with its owner, and so can its stream.
-            let is_gone = |error: &NodeError| {
-                matches!(error, NodeError::UnknownSession(_))
-                    && machines.absence_cause(session).is_none()
-            };
             loop {
                 match machines.request(&process, Some(session), label, delete()).await {
-                    Some(Ok(())) => return,
-                    Some(Err(error)) if is_gone(&error) => return,
+                    Some(Ok(()) | Err(NodeError::UnknownSession(_))) => return,
                     Some(Err(_)) => clock.sleep(delay).await,
                     None if machines.machine(&process).has_exited(&process) => return,
                     // A broken link fails at once, so the client must wait before it tries again.

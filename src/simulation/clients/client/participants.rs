@@ -131,7 +131,6 @@ impl Client {
             unkeyed: UnkeyedUpdates::new(model.order()),
             is_creation_durable: self.is_creation_durable,
             latest_epoch: 0,
-            rollbacks_seen: 0,
             name: self.plan.stream_options().name,
             session_name: self.plan.name.clone(),
             findings: self.findings.clone(),

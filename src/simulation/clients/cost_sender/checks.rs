@@ -1,6 +1,6 @@
 //! The checks of the response to each update.
 //!
-//! Durable data may be missing only if an injected fault of the store excuses that. The loss is then
+//! Durable data may be missing only if a fault has destroyed data of the session. The loss is then
 //! recorded with its cause, and is no violation.
 
 use std::time::Duration;
@@ -18,7 +18,6 @@ use super::CostSender;
 use crate::checks::findings::LossCause;
 use crate::clients::acknowledgement::Acknowledgement;
 use crate::cluster::machine::Process;
-use crate::cluster::store::ChangeKind;
 
 /// Maximum latency of an update in the absence of faults. This is ten times the latency objective,
 /// because a large update may have to wait for a solver run to finish.
@@ -31,7 +30,6 @@ impl CostSender {
         let is_durable = self.sent.iter().any(|sent| sent.durable().is_some());
         let Some(name) = self.name.filter(|_| is_durable) else { return };
 
-        let sent_at = self.clock.now();
         let request = Box::pin(process.node.resolve(Permission::Read, name));
         let found = match self.machines.call(process, request).await {
             Some(Ok(session)) => Some(session),
@@ -39,9 +37,8 @@ impl CostSender {
             Some(Err(_)) | None => return,
         };
 
-        let is_violation = found != Some(self.session)
-            && !self.excuse_lost_name(sent_at)
-            && !self.excuse_absence();
+        let cause = self.machines.loss_cause(self.session).or(self.machines.name_loss_cause(name));
+        let is_violation = found != Some(self.session) && !self.record_loss(cause, "the name");
         let failure = is_violation.then(|| {
             let node = self.machines.machine(process).name();
             let found = if found.is_some() { "another session" } else { "no session" };
@@ -86,14 +83,12 @@ impl CostSender {
 
     /// Checks that `version` is not of an epoch that a later one has replaced.
     fn check_epoch(&mut self, index: usize, version: SystemVersion) {
-        let epoch = epoch_of(version.0);
-        let rollbacks = self.machines.rollbacks(self.session).len();
-        if epoch < self.latest_epoch && self.rollbacks_seen < rollbacks {
-            // No node knows of the epochs that the store has lost.
-            self.latest_epoch = epoch;
-            self.rollbacks_seen = rollbacks;
+        // No node knows of the epochs that the store has lost.
+        if self.machines.is_rolled_back(self.session) {
+            return;
         }
 
+        let epoch = epoch_of(version.0);
         let has_two_owners = epoch < self.latest_epoch;
         let failure = has_two_owners.then(|| {
             let latest_epoch = self.latest_epoch;
@@ -143,7 +138,10 @@ impl CostSender {
 
         if let Some(durable) = sent.durable() {
             let is_lost = is_new || version != Some(durable.version);
-            let failure = (is_lost && !self.excuse_loss(&durable))
+            // A corrupt record may cost the session, but never a part of its updates.
+            let cause = self.machines.loss_cause(self.session);
+            let cause = cause.filter(|cause| *cause != LossCause::Corrupted);
+            let failure = (is_lost && !self.record_loss(cause, &format!("update {}", index + 1)))
                 .then(|| (Invariant::AcknowledgedUpdatesSurvive, self.describe_loss(index)));
             self.record_check(&[Invariant::AcknowledgedUpdatesSurvive], failure);
             if let Some(acknowledgement) = &mut acknowledgement {
@@ -165,30 +163,6 @@ impl CostSender {
         }
     }
 
-    /// Records the loss of a durable update if an injected fault has destroyed it, and returns whether
-    /// one has.
-    pub(super) fn excuse_loss(&self, update: &Acknowledgement) -> bool {
-        let rollbacks = self.machines.rollbacks(self.session);
-        let Some(rollback) = update.excuse(&rollbacks) else { return false };
-        self.record_loss(rollback.cause, &rollback.to_string());
-        true
-    }
-
-    /// Like [`excuse_loss`](Self::excuse_loss), for the name in a request that was sent at `sent_at`.
-    fn excuse_lost_name(&self, sent_at: Moment) -> bool {
-        let cause = self.machines.excuse(self.session, ChangeKind::Binding, sent_at);
-        let Some(cause) = cause else { return false };
-        self.record_loss(cause, "the name");
-        true
-    }
-
-    /// Like [`excuse_loss`](Self::excuse_loss), for the whole session.
-    fn excuse_absence(&self) -> bool {
-        let Some(cause) = self.machines.absence_cause(self.session) else { return false };
-        self.record_loss(cause, "the session");
-        true
-    }
-
     /// Handles a missing session, which is a violation if its creation or any of its updates was
     /// acknowledged as durable.
     pub(super) fn on_session_gone(&self) {
@@ -202,7 +176,7 @@ impl CostSender {
         };
 
         let failure = detail
-            .filter(|_| !self.excuse_absence())
+            .filter(|_| !self.record_loss(self.machines.loss_cause(self.session), "the session"))
             .map(|detail| (Invariant::AcknowledgedUpdatesSurvive, detail));
         self.record_check(&[Invariant::AcknowledgedUpdatesSurvive], failure);
     }
@@ -224,7 +198,10 @@ impl CostSender {
         format!("update {number} was lost after {owner} had acknowledged it{durable}")
     }
 
-    fn record_loss(&self, cause: LossCause, lost: &str) {
+    /// Records that the client has missed what is `lost` if that has a `cause`, and returns whether it has.
+    fn record_loss(&self, cause: Option<LossCause>, lost: &str) -> bool {
+        let Some(cause) = cause else { return false };
         self.trace.log(self.clock.now(), &self.label, self.findings.record_loss(cause, lost));
+        true
     }
 }

@@ -8,7 +8,7 @@ use weir_runtime::traced_message::Label;
 use weir_session::error::NodeError;
 use weir_session::query::SolutionState;
 
-use super::{AttemptError, CostSender, Lineage, SendError};
+use super::{AttemptError, CostSender, SendError};
 use crate::checks::findings::CheckFailure;
 use crate::checks::reference_model::ReferenceModel;
 use crate::cluster::machine::Process;
@@ -21,7 +21,8 @@ impl CostSender {
     /// Resends the updates that a crash or a worker panic may have lost, waits for the session to
     /// converge, and checks its state against the model.
     pub(super) async fn final_check(&mut self) {
-        loop {
+        // After a rollback, the client cannot know which updates the session should have.
+        while !self.machines.is_rolled_back(self.session) {
             let process = self.machines.process().await;
             match self.resend_and_verify(&process).await {
                 Ok(()) => return,
@@ -38,46 +39,41 @@ impl CostSender {
 
     async fn resend_and_verify(&mut self, process: &Process) -> Result<(), AttemptError> {
         let epoch = epoch_of(self.current_version(process).await?);
-        let rollbacks = self.machines.rollbacks(self.session);
-        let lineage = Lineage { epoch, rollbacks: rollbacks.len() };
 
         let has_replacements = self.has_replacements();
         for index in 0..self.sent.len() {
-            let is_safe = self.sent[index]
-                .durable()
-                .is_some_and(|acknowledgement| acknowledgement.excuse(&rollbacks).is_none());
-            let is_confirmed = self.sent[index].confirmed_in == Some(lineage);
+            let is_safe = self.sent[index].durable().is_some();
+            let is_confirmed = self.sent[index].confirmed_in == Some(epoch);
             if (has_replacements || !is_safe) && !is_confirmed {
                 self.try_send(index, process).await?;
-                self.sent[index].confirmed_in = Some(lineage);
+                self.sent[index].confirmed_in = Some(epoch);
             }
         }
-        self.confirm_storm_updates(process, epoch, &rollbacks).await.ok_or(AttemptError::Retry)?;
+        self.confirm_storm_updates(process, epoch).await.ok_or(AttemptError::Retry)?;
 
         let version = self.current_version(process).await?;
         if epoch_of(version) != epoch {
             // The confirmations above no longer hold.
             return Err(AttemptError::Retry);
         }
-        self.verify_solution(process, lineage, version).await
+        self.verify_solution(process, epoch, version).await
     }
 
     /// Reads the solution until it has converged, and checks it. No read may be older than `version`.
-    /// Asks for a retry if the connection breaks, or the session has left `lineage`.
+    /// Asks for a retry if the connection breaks, or the session has left `epoch`.
     async fn verify_solution(
         &mut self,
         process: &Process,
-        lineage: Lineage,
+        epoch: u64,
         version: u64,
     ) -> Result<(), AttemptError> {
-        let Lineage { epoch, rollbacks } = lineage;
         loop {
             let request = process.node.solution(self.session);
             let label = || Label::new("Read");
             let response = self.machines.request(process, Some(self.session), label, request).await;
 
             match response.ok_or(AttemptError::Retry)? {
-                Ok(_) if self.machines.rollbacks(self.session).len() > rollbacks => {
+                Ok(_) if self.machines.is_rolled_back(self.session) => {
                     return Err(AttemptError::Retry);
                 }
                 Ok(state) if epoch_of(state.system_version.0) != epoch => {
@@ -143,15 +139,8 @@ impl CostSender {
         state: &SolutionState,
         epoch: u64,
     ) -> Option<CheckFailure> {
-        let durable =
-            self.unkeyed.acknowledgements().filter(|acknowledgement| acknowledgement.is_durable);
-        for acknowledgement in durable {
-            self.excuse_loss(acknowledgement);
-        }
-
         let residual = self.model.residual_rows(&state.x);
-        let rollbacks = self.machines.rollbacks(self.session);
-        let unkeyed = match self.unkeyed.applied_sum(&residual, epoch, &rollbacks) {
+        let unkeyed = match self.unkeyed.applied_sum(&residual, epoch) {
             Ok(sum) => sum,
             Err(failure) => return Some(failure),
         };

@@ -64,8 +64,6 @@ pub(crate) struct CostSender {
     /// The session's highest epoch (which increases with each restore or takeover) that the client
     /// has observed. No update may be accepted in an earlier one.
     pub latest_epoch: u64,
-    /// Number of rollbacks that `latest_epoch` accounts for.
-    pub rollbacks_seen: usize,
     pub findings: SharedFindings,
     /// The client that requests certificates, present if the nodes are validators.
     pub certificates: Option<CertificateClient>,
@@ -88,17 +86,8 @@ pub(crate) struct SentUpdate {
     sent_at: Moment,
     /// The latest response, unless that was a rejection.
     acknowledgement: Option<Acknowledgement>,
-    /// Where the final check last confirmed the update.
-    confirmed_in: Option<Lineage>,
-}
-
-/// Identifies a series of states in which no update was lost. The epoch alone does not, because it
-/// can be issued again after a rollback.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-struct Lineage {
-    epoch: u64,
-    /// Number of rollbacks of the session so far.
-    rollbacks: usize,
+    /// The epoch in which the final check last confirmed the update.
+    confirmed_in: Option<u64>,
 }
 
 impl SentUpdate {

@@ -9,7 +9,6 @@ use crate::checks::findings::CheckFailure;
 use crate::clients::acknowledgement::Acknowledgement;
 use crate::clients::storm::{Status, StormTarget, find_miscounted_updates};
 use crate::cluster::machine::Process;
-use crate::cluster::store::Rollback;
 
 /// Number of updates that are sent again in one request.
 const BATCH_SIZE: usize = 500;
@@ -17,14 +16,9 @@ const BATCH_SIZE: usize = 500;
 impl CostSender {
     /// Resends the updates of storms that `epoch` may lack, after which the outcome of each is known.
     /// Returns `None` if that must be tried again.
-    pub(super) async fn confirm_storm_updates(
-        &self,
-        process: &Process,
-        epoch: u64,
-        rollbacks: &[Rollback],
-    ) -> Option<()> {
+    pub(super) async fn confirm_storm_updates(&self, process: &Process, epoch: u64) -> Option<()> {
         let Some(target) = &self.storm_target else { return Some(()) };
-        for batch in target.unconfirmed(self.session, epoch, rollbacks).chunks(BATCH_SIZE) {
+        for batch in target.unconfirmed(self.session, epoch).chunks(BATCH_SIZE) {
             let sent_at = self.clock.now();
             let updates = batch.iter().map(|(_, update)| update.clone()).collect();
             let request = process.node.apply_updates(self.session, updates);
@@ -32,15 +26,10 @@ impl CostSender {
             self.machines.record_verdicts(self.session, &response);
 
             for ((index, _), verdict) in batch.iter().zip(&response.verdicts) {
-                let sent_at = match (verdict, target.status(*index)) {
-                    (UpdateVerdict::OutcomeUnknown, _) => return None,
-                    (UpdateVerdict::Duplicate { .. }, _) => target.first_sent_at(*index),
-                    (_, Status::Accepted(lost)) if lost.is_durable => {
-                        // Only updates with an excuse are sent again.
-                        self.excuse_loss(&lost);
-                        sent_at
-                    }
-                    (_, _) => sent_at,
+                let sent_at = match verdict {
+                    UpdateVerdict::OutcomeUnknown => return None,
+                    UpdateVerdict::Duplicate { .. } => target.first_sent_at(*index),
+                    _ => sent_at,
                 };
 
                 let acknowledgement =

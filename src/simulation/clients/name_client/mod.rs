@@ -9,7 +9,7 @@ use std::time::Duration;
 use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 use weir_node::{NewSession, Node};
-use weir_policy::ids::{SessionId, SessionName, SystemVersion, UpdateKey, UpdateSource};
+use weir_policy::ids::{SessionId, SessionName, UpdateKey, UpdateSource};
 use weir_policy::invariants::Invariant;
 use weir_policy::names::NameError;
 use weir_protocol::stream::frame::EndReason;
@@ -25,7 +25,6 @@ use weir_solver::{Change, Update};
 use crate::checks::findings::{LossCause, SharedFindings};
 use crate::clients::acknowledgement::Acknowledgement;
 use crate::clients::pool::MachinePool;
-use crate::cluster::store::ChangeKind;
 use crate::scenario::session_plan::ReusePlan;
 use crate::trace::Trace;
 
@@ -62,7 +61,6 @@ pub(crate) struct History {
 struct DurableState {
     session: SessionId,
     marker: f64,
-    acknowledgement: Acknowledgement,
 }
 
 impl NameClient {
@@ -98,9 +96,8 @@ impl NameClient {
             }
             2 => self.export_and_import(state).await,
             3 => {
-                let sent_at = self.clock.now();
                 let session = self.open().await;
-                self.check_name(state.session, Some(session), sent_at, "a repeated creation");
+                self.check_name(state.session, Some(session), "a repeated creation");
                 (session == state.session).then_some(state)
             }
             _ => self.update(state.session, rng).await,
@@ -152,16 +149,16 @@ impl NameClient {
             "set the diagonal to {diagonal} in version {}",
             acknowledgement.version.0
         ));
-        Some(DurableState { session, marker, acknowledgement })
+        Some(DurableState { session, marker })
     }
 
     /// Checks that the session has its last durable state. Returns `None` if it has not.
     async fn check_state(&self, state: DurableState) -> Option<()> {
-        let DurableState { session, marker, acknowledgement } = state;
+        let DurableState { session, marker } = state;
         let read = async |node: &Node| node.query(session, GetSystem).await.ok();
         let system = self.retry_on_session(session, read).await?;
-        let rollbacks = self.machines.rollbacks(session);
-        let cause = acknowledgement.excuse(&rollbacks).map(|rollback| rollback.cause);
+        let cause =
+            self.machines.loss_cause(session).filter(|cause| *cause != LossCause::Corrupted);
         let has_state = system.b[0] == marker;
         let missed = (!has_state).then(|| "the last update".to_owned());
         self.record(Invariant::AcknowledgedUpdatesSurvive, missed, cause);
@@ -182,27 +179,22 @@ impl NameClient {
         self.check_state(state).await?;
         self.delete(state.session).await;
 
-        let sent_at = self.clock.now();
         let import = async |node: &Node| {
             match node.import(decode()).await {
                 Ok(session) => Some(Some(session)),
-                // An attempt whose response was lost has succeeded, or a lost session has returned.
+                // An attempt whose response was lost has succeeded.
                 Err(error) if error == NameError::Taken(self.name).into() => Some(None),
                 Err(error) => self.delete_if_damaged(node, error).await,
             }
         };
         let session = self.retry(import).await?;
         self.record_creation(session, "imported");
-
-        let version = SystemVersion(0);
-        let acknowledgement = Acknowledgement { version, sent_at, is_durable: true };
-        Some(DurableState { session, acknowledgement, ..state })
+        Some(DurableState { session, ..state })
     }
 
     /// Deletes the session that has the name, which should be `session`.
     async fn delete(&self, session: SessionId) {
         let was_current = self.history.borrow_mut().current.take() == Some(session);
-        let sent_at = self.clock.now();
         let delete = async |node: &Node| match node.delete_named(self.name).await {
             Ok(()) => Some(true),
             Err(NodeError::UnknownSession(_)) => Some(false),
@@ -212,7 +204,7 @@ impl NameClient {
         let is_deleted = self.retry(delete).await;
         self.log(if is_deleted { "deleted the session" } else { "found no session to delete" });
 
-        let had_name = self.machines.excuse(session, ChangeKind::Binding, sent_at).is_none();
+        let had_name = self.machines.name_loss_cause(self.name).is_none();
         if is_deleted && was_current && had_name {
             self.history.borrow_mut().deleted.push(session);
         }
@@ -268,7 +260,7 @@ impl NameClient {
             Err(missed) => missed,
         };
         if self.history.borrow_mut().current.take() == Some(session) {
-            let cause = self.machines.absence_cause(session);
+            let cause = self.machines.loss_cause(session);
             self.record(Invariant::AcknowledgedUpdatesSurvive, Some(missed), cause);
         }
         None

@@ -8,16 +8,14 @@ use weir_policy::access::Permission;
 use weir_policy::ids::SessionId;
 use weir_policy::invariants::Invariant;
 use weir_policy::names::NameError;
-use weir_runtime::moment::Moment;
 use weir_session::query::GetSystem;
 
 use super::NameClient;
 use crate::cluster::machine::Process;
-use crate::cluster::store::ChangeKind;
 
 /// Longest pause between two reads.
 const MAX_PAUSE: Duration = Duration::from_millis(40);
-/// Time without faults before the final check. It exceeds the margin of an excuse.
+/// Time without faults before the final check.
 const SETTLING_TIME: Duration = Duration::from_millis(700);
 /// Number of the most recently deleted sessions that the reader looks for.
 const RECENT_DELETIONS: usize = 3;
@@ -37,7 +35,7 @@ impl NameClient {
         }
     }
 
-    /// Checks all nodes, once the cluster has had time to repair the store.
+    /// Checks all nodes, once the cluster has recovered from all faults.
     pub(super) async fn final_check(&self) {
         let finished_at = self.clock.now();
         while self.machines.healthy_time_since(finished_at) < SETTLING_TIME {
@@ -54,7 +52,6 @@ impl NameClient {
 
     async fn resolve(&self, process: &Process) {
         let Some(expected) = self.history.borrow().current else { return };
-        let sent_at = self.clock.now();
         let request = Box::pin(process.node.resolve(Permission::Read, self.name));
         let found = match self.machines.call(process, request).await {
             Some(Ok(session)) => Some(session),
@@ -62,43 +59,32 @@ impl NameClient {
             Some(Err(_)) | None => return,
         };
         if self.history.borrow().current == Some(expected) {
-            self.check_name(expected, found, sent_at, &self.machines.machine(process).name());
+            self.check_name(expected, found, &self.machines.machine(process).name());
         }
     }
 
     /// Checks that `source` has `found` the `expected` session under the name.
-    pub(super) fn check_name(
-        &self,
-        expected: SessionId,
-        found: Option<SessionId>,
-        sent_at: Moment,
-        source: &str,
-    ) {
-        let is_earlier =
-            |found| found != expected && self.history.borrow().created.contains(&found);
-        let missed = |found| Some(format!("the name, because {source} found {found}"));
-        let cause = self.machines.excuse(expected, ChangeKind::Binding, sent_at);
-        // A session whose records are gone frees its name.
-        let cause = cause.or_else(|| self.machines.absence_cause(expected));
-        let (earlier, other) = match found {
-            Some(found) if found == expected => (None, None),
-            Some(found) if is_earlier(found) => (missed("an earlier session"), None),
-            Some(_) => (None, missed("a new session")),
-            None => (None, missed("no session")),
+    pub(super) fn check_name(&self, expected: SessionId, found: Option<SessionId>, source: &str) {
+        let found = match found {
+            Some(found) if found == expected => None,
+            Some(found) if self.history.borrow().created.contains(&found) => Some("an earlier"),
+            Some(_) => Some("a new"),
+            None => Some("no"),
         };
-        self.record(Invariant::LatestSessionHasName, earlier, cause);
-        self.record(Invariant::NamesAreStable, other, cause);
+        let missed = found.map(|found| format!("the name, because {source} found {found} session"));
+        let cause = self.machines.loss_cause(expected).or(self.machines.name_loss_cause(self.name));
+        self.record(Invariant::NamesAreStable, missed, cause);
     }
 
     async fn check_deleted(&self, session: SessionId, process: &Process) {
-        let sent_at = self.clock.now();
         let response =
             self.machines.call(process, Box::pin(process.node.query(session, GetSystem))).await;
         let missed = matches!(response, Some(Ok(_))).then(|| {
             let node = self.machines.machine(process).name();
             format!("a deletion, because {node} served the session")
         });
-        let cause = self.machines.excuse(session, ChangeKind::Deletion, sent_at);
+        let cause =
+            self.machines.loss_cause(session).filter(|_| self.machines.is_rolled_back(session));
         self.record(Invariant::DeletionsAreFinal, missed, cause);
     }
 }

@@ -68,8 +68,7 @@ struct NetworkSession<'a> {
     tables: RefCell<Vec<EdgeTable>>,
     /// The updates that were acknowledged as durable, in order.
     durable: RefCell<Vec<DurableUpdate>>,
-    /// Each result, with the number of updates that were acknowledged when it arrived.
-    observations: RefCell<Vec<(Observation, usize)>>,
+    observations: RefCell<Vec<Observation>>,
     is_gone: Cell<bool>,
 }
 
@@ -89,9 +88,8 @@ struct Observation {
 }
 
 impl NetworkClient {
-    /// Sends the planned updates and checks all results. After a rollback has destroyed one of them, a
-    /// version no longer identifies a network, so the client checks what has survived and continues
-    /// in a new session.
+    /// Sends the planned updates and checks all results. After the store has rolled the session back, a
+    /// version no longer identifies a network, so the client continues in a new session.
     pub(crate) async fn run(mut self, mut rng: ChaCha8Rng) -> bool {
         self.clock.sleep(self.opens_at).await;
         let mut session = Box::pin(self.open()).await;
@@ -128,10 +126,10 @@ impl NetworkClient {
             }
         }
 
-        for (observation, acknowledged) in session.observations.take() {
-            session.check(&observation, acknowledged);
+        for observation in session.observations.take() {
+            session.check(&observation);
         }
-        Box::pin(session.check_survivors()).await;
+        Box::pin(session.check_last_update()).await;
         updates - remaining()
     }
 
@@ -217,7 +215,7 @@ impl NetworkSession<'_> {
         if let Err(NodeError::UnknownSession(_) | NodeError::RestoreFailed { .. }) = response {
             self.is_gone.set(true);
             if !self.durable.borrow().is_empty() {
-                self.record_loss(machines.absence_cause(session), "the session");
+                self.record_loss(machines.loss_cause(session), "the session");
             }
         }
         let response = response
@@ -231,28 +229,20 @@ impl NetworkSession<'_> {
         Some(response)
     }
 
-    /// Checks that the session has the last update that no injected fault has destroyed, and with it
-    /// all earlier ones.
-    async fn check_survivors(&self) {
-        let NetworkClient { machines, clock, .. } = self.client;
-        let durable = self.durable.borrow().clone();
-        for (index, DurableUpdate { update, acknowledgement }) in durable.iter().enumerate().rev() {
-            let response = loop {
-                if self.is_gone.get() {
-                    return;
-                }
-                match self.send(index + 1, update).await {
-                    Some(response) => break response,
-                    None => clock.sleep(POLL_INTERVAL).await,
-                }
-            };
-            let survivor = UpdateVerdict::Duplicate { system_version: acknowledgement.version };
-            match acknowledgement.excuse(&machines.rollbacks(self.session)) {
-                Some(rollback) => self.record_loss(Some(rollback.cause), &rollback.to_string()),
-                None if response.verdicts == [survivor] => {
+    /// Checks that the session has its last durable update, and with it all earlier ones.
+    async fn check_last_update(&self) {
+        let number = self.durable.borrow().len();
+        let last = self.durable.borrow().last().cloned();
+        let Some(DurableUpdate { update, acknowledgement }) = last else { return };
+
+        let survivor = UpdateVerdict::Duplicate { system_version: acknowledgement.version };
+        while self.is_intact() {
+            match self.send(number, &update).await.filter(|_| self.is_intact()) {
+                Some(response) if response.verdicts == [survivor.clone()] => {
                     return self.record(Invariant::AcknowledgedUpdatesSurvive, Ok(()));
                 }
-                None => return self.record_loss(None, &format!("update {}", index + 1)),
+                Some(_) => return self.record_loss(None, &format!("update {number}")),
+                None => self.client.clock.sleep(POLL_INTERVAL).await,
             }
         }
     }
@@ -287,8 +277,8 @@ impl NetworkSession<'_> {
         };
 
         let started = clock.now();
-        // The next update finds out whether a missing session returns.
-        while self.is_intact() && machines.absence_cause(self.session).is_none() {
+        // The next update finds out whether a corrupt record has cost the session.
+        while self.is_intact() && machines.loss_cause(self.session).is_none() {
             let comparison = compare().map_err(|detail| format!("a watch is stale: {detail}"));
             if comparison.is_ok() || machines.healthy_time_since(started) > WATCH_TIMEOUT {
                 return self.record(Invariant::WatchesAreCurrent, comparison);
@@ -299,13 +289,10 @@ impl NetworkSession<'_> {
 
     /// Compares a result with the network of its version. A version that no acknowledgement names
     /// comes from a restore or a lost write, and may include the update that was then in flight.
-    fn check(&self, observation: &Observation, acknowledged: usize) {
+    fn check(&self, observation: &Observation) {
         let Observation { invariant, version, min_updates, compare } = observation;
         let tables = self.tables.borrow();
         let durable = self.durable.borrow();
-        // After a rollback, later acknowledgements may have lower versions than this result.
-        let has_rollback = !self.client.machines.rollbacks(self.session).is_empty();
-        let durable = if has_rollback { &durable[..acknowledged] } else { &durable[..] };
 
         // The number of durable updates that `version` includes, and the version of the last of them.
         let updates = durable.partition_point(|sent| sent.acknowledgement.version <= *version);
@@ -332,17 +319,14 @@ impl NetworkSession<'_> {
         self.tables.borrow().last().expect("the initial table is never removed").clone()
     }
 
-    /// Returns `false` once the session is gone, or a rollback has destroyed a durable update.
+    /// Returns `false` once the session is gone, or the store has rolled it back.
     fn is_intact(&self) -> bool {
-        let rollbacks = self.client.machines.rollbacks(self.session);
-        let durable = self.durable.borrow();
-        !self.is_gone.get()
-            && durable.iter().all(|sent| sent.acknowledgement.excuse(&rollbacks).is_none())
+        !self.is_gone.get() && !self.client.machines.is_rolled_back(self.session)
     }
 
     fn observe(&self, observation: Observation) {
         if self.is_intact() {
-            self.observations.borrow_mut().push((observation, self.durable.borrow().len()));
+            self.observations.borrow_mut().push(observation);
         }
     }
 

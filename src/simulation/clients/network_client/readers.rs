@@ -67,7 +67,9 @@ impl NetworkSession<'_> {
             {
                 for frame in batch.frames() {
                     machines.trace_frame(&process, frame);
-                    checker.allow_restart(frame, machines.rollbacks(session).len());
+                    if machines.is_rolled_back(session) {
+                        checker.allow_restart(frame);
+                    }
                     let numbering = match checker.check_frame(frame) {
                         Some((_, detail)) => Err(detail),
                         None => Ok(()),

@@ -22,7 +22,6 @@ use weir_solver::{Change, Update};
 use crate::checks::findings::CheckFailure;
 use crate::checks::reference_model::ReferenceModel;
 use crate::clients::acknowledgement::Acknowledgement;
-use crate::cluster::store::Rollback;
 use crate::scenario::storm_plan::StormPlan;
 use crate::trace::request_log::RequestId;
 
@@ -229,12 +228,11 @@ impl StormTarget {
         &self,
         session: SessionId,
         epoch: u64,
-        rollbacks: &[Rollback],
     ) -> Vec<(UpdateIndex, SourcedUpdate)> {
         let is_unconfirmed = |index: &UpdateIndex| match self.status(*index) {
             Status::NotApplied => false,
             Status::InDoubt => true,
-            Status::Accepted(acknowledgement) => !acknowledgement.must_survive(epoch, rollbacks),
+            Status::Accepted(acknowledgement) => !acknowledgement.must_survive(epoch),
         };
         let prepare = |index| {
             let parsed = read_line(self.line(index, session).as_bytes(), None);

@@ -41,12 +41,19 @@ impl Machine {
         let duration = fault.duration.0;
         let node = self.0.environment.node;
         let clock = self.clock().clone();
+        if kind.needs_store() && !self.inject_store_fault(kind, duration) {
+            return;
+        }
+
+        self.0.injected.borrow_mut().push(fault.clone());
         self.trace_fault(fault);
+        self.count_fault(kind, self.current_phases());
+        self.mark_unhealthy_for(duration);
+        if let Some(store) = &self.0.store {
+            store.record_fault(kind, node, duration);
+        }
 
         let Inner { link, network, injector, .. } = &*self.0;
-        let current_phases = self.current_phases();
-        self.mark_unhealthy_for(duration);
-
         match kind {
             FaultKind::Crash => self.crash(duration).await,
             FaultKind::Restart => self.restart(duration).await,
@@ -72,20 +79,11 @@ impl Machine {
             FaultKind::LostReplies => network.drop_replies(node, peer, duration),
             FaultKind::SlowPeer => network.slow_down(node, duration),
 
-            _ if kind.needs_store() => {
-                let is_injected = self.inject_store_fault(kind, duration);
-                if !is_injected {
-                    return;
-                }
-            }
+            _ if kind.needs_store() => {}
             _ => unreachable!("the injector does not handle {}", kind.as_str()),
         }
-
-        if let Some(store) = &self.0.store {
-            store.record_fault(kind, node, duration);
-        }
+        // A node that has gone down recovers only now.
         self.mark_unhealthy_for(duration);
-        self.count_fault(kind, current_phases);
     }
 
     /// Injects a fault of the store. Returns `false` if there is no store or no record to damage, or
@@ -216,13 +214,7 @@ impl Machine {
     async fn restart(&self, duration: Duration) {
         let process = self.process().await;
         process.is_draining.set(true);
-        if let Some(store) = &self.0.store {
-            store.record_shutdown(self.0.environment.node);
-        }
         process.node.drain().await;
-        if let Some(store) = &self.0.store {
-            store.record_exit(self.0.environment.node);
-        }
         process.is_alive.store(false, Ordering::Relaxed);
         self.0.running.replace(None);
         self.reboot(duration).await;

@@ -40,7 +40,7 @@ use crate::cluster::injector::PlannedInjector;
 use crate::cluster::network::{Network, Port};
 use crate::cluster::store::Store;
 use crate::cluster::validators::SimulatedValidators;
-use crate::scenario::faults::FaultKind;
+use crate::scenario::faults::{FaultKind, FaultPlan};
 use crate::scenario::session_plan::MemoryFaultPlan;
 use crate::trace::Trace;
 use crate::trace::phase::{Phase, PhaseTracker};
@@ -65,6 +65,7 @@ struct Inner {
     boot_count: RefCell<u64>,
     phases: Arc<Mutex<PhaseTracker>>,
     fault_stats: RefCell<BTreeMap<FaultKind, FaultStats>>,
+    injected: RefCell<Vec<FaultPlan>>,
     /// Time by which the node should have recovered from the last fault.
     healthy_from: Cell<Moment>,
     /// Time until which the process is suspended, if it is frozen.
@@ -180,7 +181,6 @@ struct ProcessSink {
     trace: Trace,
     ledger: LossLedger,
     phases: Arc<Mutex<PhaseTracker>>,
-    store: Option<Store>,
     is_alive: Arc<AtomicBool>,
 }
 
@@ -188,9 +188,6 @@ impl EventSink for ProcessSink {
     fn accept(&self, record: Record, scope: &Scope) {
         if self.is_alive.load(Ordering::Relaxed) {
             self.phases.lock().unwrap_or_else(PoisonError::into_inner).observe(&record.event);
-            if let Some(store) = &self.store {
-                store.observe_residence(record.node, &record.event);
-            }
             self.ledger.observe(&record);
             self.trace.accept(record, scope);
         }
@@ -240,6 +237,7 @@ impl Machine {
             boot_count: RefCell::default(),
             phases: Arc::default(),
             fault_stats: RefCell::default(),
+            injected: RefCell::default(),
             healthy_from: Cell::default(),
             frozen_until: Cell::default(),
         }));
@@ -267,7 +265,6 @@ impl Machine {
         let trace = trace.clone();
         let phases = Arc::clone(phases);
         let sink = Arc::new(ProcessSink {
-            store: self.0.store.clone(),
             ledger: self.0.ledger.clone(),
             trace,
             phases,
@@ -437,6 +434,16 @@ impl Machine {
     /// Returns the time since `start` or since recovery from the last fault, whichever is shorter.
     pub(crate) fn healthy_time_since(&self, start: Moment) -> Duration {
         self.clock().now().since(start.max(self.0.healthy_from.get()))
+    }
+
+    /// Returns the faults that have happened. A worker panic has not until a worker has had work.
+    pub(crate) fn injected_faults(&self) -> Vec<FaultPlan> {
+        let mut faults = self.0.injected.borrow().clone();
+        for _ in 0..self.0.injector.pending_worker_failures() {
+            let last = faults.iter().rposition(|fault| fault.kind == FaultKind::WorkerPanic);
+            faults.remove(last.expect("a fault has requested the panic"));
+        }
+        faults
     }
 
     /// Returns, for each kind of fault, how often it was injected into this simulated machine and

@@ -125,20 +125,10 @@ impl Contents {
             return Err(StorageError::new("the process has crashed"));
         }
         let now = self.clock.now();
-        let outage = self.outage(writer.node);
-        let route = self.route(writer.node);
-        if outage.affects(connection, now) || route == Route::None {
-            self.hinder_shutdown(writer);
-            self.record_failed_call(writer);
-            return Err(StorageError::new("the store is unreachable"));
-        }
-
-        if route == Route::FormerPrimary || !self.has_enough_replicas() {
-            self.hinder_shutdown(writer);
-        } else if !outage.affects(Connection::Data, now) && !outage.affects(Connection::Lease, now)
+        if self.outage(writer.node).affects(connection, now)
+            || self.route(writer.node) == Route::None
         {
-            // A node needs one connection to notice a loss, and the other to repair it.
-            self.record_reply(writer);
+            return Err(StorageError::new("the store is unreachable"));
         }
         Ok(self.primary_of(writer.node))
     }

@@ -17,13 +17,13 @@ pub enum Damage {
 }
 
 impl Store {
-    /// Corrupts a random record of a random session that has not ended. Returns whether it
+    /// Corrupts a random record of a random session that is not deleted. Returns whether it
     /// corrupted one.
     pub fn damage(&self, damage: Damage) -> bool {
         let mut contents = self.contents();
         let Contents { rng, sessions, .. } = &mut *contents;
         let mut candidates: Vec<&mut SessionEntry> =
-            sessions.values_mut().filter(|entry| !entry.has_ended).collect();
+            sessions.values_mut().filter(|entry| !entry.state.is_deleted).collect();
         if candidates.is_empty() {
             return false;
         }
@@ -32,12 +32,8 @@ impl Store {
         let entry = &mut candidates[index];
         let records = 1 + entry.updates.len();
         let record = match rng.random_range(0..records) {
-            0 => &mut entry.snapshot,
-            number => entry
-                .updates
-                .values_mut()
-                .nth(number - 1)
-                .expect("the index is less than the number of records"),
+            0 => &mut entry.checkpoint,
+            number => &mut entry.updates[number - 1],
         };
         if record.is_empty() {
             return false;

@@ -110,7 +110,7 @@ impl FeedLog for MountedFeeds {
     }
 
     fn followers(&mut self) -> Result<BTreeMap<FeedId, Vec<FollowerId>>, FeedError> {
-        // Every node asks at startup. A call would count as evidence that it can reach the store.
+        // Every node asks at startup. Without feeds, an outage then need not delay it.
         if self.store.contents().feeds.0.is_none() {
             return Ok(BTreeMap::new());
         }

@@ -3,7 +3,6 @@
 use std::net::SocketAddr;
 
 use weir_policy::ids::{NodeId, PublicKey};
-use weir_policy::ownership::{RepairStatus, StoreRun};
 use weir_runtime::seeded_bug::SeededBug;
 use weir_store::{LeaseRenewal, LeaseStore, Peer, StorageError};
 
@@ -20,8 +19,9 @@ pub(super) struct MountedLeases {
 }
 
 impl LeaseStore for MountedLeases {
-    fn renew(&mut self, repair: Option<RepairStatus>) -> Result<LeaseRenewal, StorageError> {
+    fn renew(&mut self) -> Result<LeaseRenewal, StorageError> {
         let mut store = self.store.contents();
+        let has_data_connection = store.connect(self.writer, Connection::Data).is_ok();
         let contents = store.connect(self.writer, Connection::Lease)?;
         let now = contents.clock.now();
         let length = contents.lease.unwrap_or_default();
@@ -31,22 +31,20 @@ impl LeaseStore for MountedLeases {
             && contents
                 .commits
                 .iter()
-                .any(|commit| commit.node == node && commit.position.completes_at > now)
+                .any(|commit| commit.node == Some(node) && commit.position.completes_at > now)
         {
             return Err(StorageError::new("the renewal timed out"));
         }
         contents.reject_if_full_with(SeededBug::FullStoreRejectsRenewals)?;
 
-        let owned = contents
-            .sessions
-            .values()
-            .filter(|entry| entry.owner == self.writer && !entry.has_ended);
-        let lease = Lease { process, until: now.after(length), sessions: owned.count(), repair };
+        let owned = contents.sessions.values().filter(|entry| entry.owner() == Some(self.writer));
+        let lease = Lease { process, until: now.after(length), sessions: owned.count() };
         let previous = contents.leases.insert(node, lease);
         contents.log(Undo::Lease(node, previous));
         contents.replicate_authority()?;
-        contents.note_expired_lease(self.writer);
-        contents.evidence.renewed_at.insert(self.writer, now);
+        if has_data_connection {
+            contents.evidence.record_renewal(self.writer, now);
+        }
 
         let was_held = previous.is_some_and(|lease| lease.process == process && lease.until > now);
         let previous_run = std::mem::replace(&mut self.run_seen, contents.runs.current);
@@ -57,7 +55,6 @@ impl LeaseStore for MountedLeases {
             sessions: lease.sessions,
             lease_remaining: lease.until.since(now),
             key: Some(Writer { node: *node, process: lease.process }.key()),
-            repair: lease.repair,
         };
         let others =
             contents.leases.iter().filter(|(other, lease)| **other != node && lease.until > now);
@@ -66,25 +63,19 @@ impl LeaseStore for MountedLeases {
         Ok(LeaseRenewal {
             local,
             peers,
-            run: StoreRun(contents.runs.current),
-            has_reconnected: previous_run != contents.runs.current,
+            has_store_changed: previous_run != contents.runs.current,
             was_held,
-            may_have_lost_writes: previous_run < contents.runs.last_lossy,
             was_erased: previous_run < contents.runs.last_erased,
             is_full: contents.is_full(),
+            is_unsafe: false,
             warnings: vec![],
         })
     }
 
     fn end(&mut self, address: SocketAddr, key: PublicKey) -> Result<(), StorageError> {
         let mut store = self.store.contents();
-        let is_own = key == self.writer.key();
-        if is_own && store.is_running(self.writer) {
-            store.finish_shutdown(self.writer);
-        }
-
         let contents = store.connect(self.writer, Connection::Lease)?;
-        if is_own {
+        if key == self.writer.key() {
             // A real commit blocks, so a node releases its lease only after its last one.
             contents.complete_commits(self.writer.node);
         }

@@ -8,22 +8,21 @@
 //! A commit takes time according to its size. It is ordered before any later takeover, but a session
 //! that it creates is invisible to other nodes until it completes.
 //!
-//! A node process uses the store through a [`MountedStore`] (`mounted`). Besides the data, the store
-//! collects `evidence` of what the injected faults have destroyed. The clients use it to tell a bug
-//! from a loss that no node could have prevented.
+//! A node process uses the store through a [`MountedStore`] (`mounted` and `cluster`). Besides the data,
+//! the store collects `evidence` of what the injected faults have destroyed, for the checker.
 
 mod claims;
+mod cluster;
 mod connections;
 mod damage;
 mod evidence;
 mod feeds;
 mod leases;
-mod losses;
 mod mounted;
+mod names;
 mod promises;
-mod repetitions;
 mod replication;
-mod shutdowns;
+mod sessions;
 
 use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -34,24 +33,22 @@ use connections::Outage;
 pub use damage::Damage;
 use evidence::Evidence;
 use feeds::StoredFeeds;
-use losses::Loss;
-pub(crate) use losses::Rollback;
 pub use mounted::MountedStore;
 use rand::RngExt;
 use rand_chacha::ChaCha8Rng;
-pub(crate) use repetitions::{ChangeKind, Excuse};
 use replication::{LogPosition, Replication};
+use sessions::SessionEntry;
 use weir_policy::access::Tenant;
-use weir_policy::history::History;
+use weir_policy::claim::ProcessId;
 use weir_policy::ids::{NodeId, PublicKey, SessionId};
 use weir_policy::names::NameTable;
-use weir_policy::ownership::RepairStatus;
 use weir_policy::roster::Roster;
 use weir_runtime::clock::Clock;
 use weir_runtime::moment::Moment;
 use weir_runtime::seeded_bug::SeededBug;
 use weir_store::{NodeAddress, StorageError, StorageWrite};
 
+use crate::checks::findings::LossCause;
 use crate::cluster::cpu::{Cpu, Load, Period, Resource};
 use crate::scenario::StorePlan;
 
@@ -71,6 +68,7 @@ struct Contents {
     rosters: BTreeMap<Tenant, Roster>,
     names: NameTable,
     feeds: StoredFeeds,
+    secret: Option<[u8; 32]>,
     replication: Replication,
     /// The current process number of each node. Earlier processes are dead and may not write.
     processes: BTreeMap<NodeId, u64>,
@@ -92,8 +90,6 @@ struct Contents {
 #[derive(Debug, Clone, Copy, Default)]
 struct Runs {
     current: u64,
-    /// The latest run that can have begun with a loss of acknowledged writes.
-    last_lossy: u64,
     /// The latest run that has begun with an erasure.
     last_erased: u64,
 }
@@ -105,7 +101,6 @@ struct Lease {
     until: Moment,
     /// Number of sessions that the process owned at the renewal.
     sessions: usize,
-    repair: Option<RepairStatus>,
 }
 
 /// Identifies a writer to the simulated store by its node and process number, so that writes from
@@ -127,48 +122,27 @@ impl Writer {
     }
 }
 
-/// Placeholder owner that the simulated store records for a session that its node has released, so
-/// that any node may take it over.
-const NO_OWNER: Writer = Writer { node: NodeId(u16::MAX), process: 0 };
+impl From<Writer> for ProcessId {
+    fn from(Writer { node, process }: Writer) -> Self {
+        Self(process << u16::BITS | u64::from(node.0))
+    }
+}
 
-/// What the store has of one session.
-#[derive(Debug, Clone, Default)]
-struct SessionEntry {
-    epoch: u64,
-    owner: Writer,
-    history: Option<History>,
-    /// Number of writes in the current epoch; `None` if the records are those of an earlier one.
-    writes: Option<u64>,
-    /// The latest system version in the records.
-    version: u64,
-    /// The latest version that an owner has confirmed. Later ones were written in doubt, and do not
-    /// fence a node from a former primary.
-    confirmed_version: u64,
-    /// The checkpoint record. It is empty if the session has no records.
-    snapshot: Arc<Vec<u8>>,
-    /// The update records after the checkpoint, by number.
-    updates: BTreeMap<u64, Arc<Vec<u8>>>,
-    has_ended: bool,
-    /// Whether it has ended with a final deletion.
-    is_final: bool,
-    /// Whether an injected fault has corrupted the session's stored checkpoint or one of its update
-    /// records.
-    is_damaged: bool,
-    /// Whether the owner began a clean shutdown with the session in memory, after the damage.
-    is_checkpoint_due: bool,
+impl From<ProcessId> for Writer {
+    fn from(ProcessId(id): ProcessId) -> Self {
+        Self { node: NodeId(id as u16), process: id >> u16::BITS }
+    }
 }
 
 /// A change of sessions, which can be rolled back until it is complete and replicated.
 #[derive(Debug, Clone)]
 struct Commit {
-    node: NodeId,
+    /// `None` for a change that takes no time.
+    node: Option<NodeId>,
     position: LogPosition,
     /// The stored state of each session before this commit wrote to it, so that a simulated crash
     /// or data loss can roll the commit back.
     undo: Vec<(SessionId, Option<SessionEntry>)>,
-    /// The sessions whose lost data this commit rewrote. They count as lost again if a crash rolls
-    /// the commit back.
-    repaired: Vec<Loss>,
 }
 
 /// Returns the address of a simulated node.
@@ -205,6 +179,7 @@ impl Store {
             rosters: BTreeMap::new(),
             names: NameTable::default(),
             feeds: StoredFeeds::default(),
+            secret: None,
             replication: Replication::new(plan.replica_lag.0),
             processes: BTreeMap::new(),
             commits: vec![],
@@ -233,14 +208,7 @@ impl Store {
     /// Returns the stored epoch of a session. A writer with an earlier epoch is no longer the
     /// owner.
     pub(crate) fn stored_epoch(&self, session: SessionId) -> Option<u64> {
-        self.contents().acknowledged_entry(session).map(|entry| entry.epoch)
-    }
-
-    /// Returns whether the store knows a session, and has accepted a record of it at some time.
-    pub(crate) fn has_persisted(&self, session: SessionId) -> bool {
-        let contents = self.contents();
-        contents.acknowledged_entry(session).is_some()
-            && contents.evidence.recorded.contains(&session)
+        self.contents().acknowledged_entry(session).map(|entry| entry.state.epoch)
     }
 
     /// Leaves no room for new data for `duration`, or until the store loses all data.
@@ -253,28 +221,28 @@ impl Store {
     /// without persistence.
     pub fn lose_all(&self) {
         let mut contents = self.contents();
-        let sessions = std::mem::take(&mut contents.sessions);
-        let names = std::mem::take(&mut contents.names);
+        let before = contents.clone();
+        contents.sessions.clear();
+        contents.names = NameTable::default();
         contents.leases.clear();
         contents.rosters.clear();
         contents.feeds = StoredFeeds::default();
         contents.full_until = Moment::default();
         contents.resynchronize();
 
-        contents.start_run();
-        contents.record_losses(sessions, names);
-        contents.runs.last_lossy = contents.runs.current;
+        contents.runs.current += 1;
         contents.runs.last_erased = contents.runs.current;
+        contents.record_loss(LossCause::Erased, &before);
     }
 
-    /// Returns the number of stored sessions that could be restored.
+    /// Returns the number of stored sessions that no fault has damaged or rolled back.
     pub(crate) fn stored_session_count(&self) -> usize {
         let contents = self.contents();
-        contents
-            .sessions
-            .values()
-            .filter(|entry| !entry.is_damaged && !entry.snapshot.is_empty())
-            .count()
+        let notes = contents.evidence.notes();
+        let is_intact = |(session, entry): &(&SessionId, &SessionEntry)| {
+            !entry.state.is_deleted && !entry.is_damaged && !notes.sessions.contains_key(session)
+        };
+        contents.sessions.iter().filter(is_intact).count()
     }
 
     /// Returns the load of the store's core during `period`, if it is shared.
@@ -291,32 +259,39 @@ impl Contents {
     /// Rejects further writes of the current process of `node`, and rolls back a random suffix of
     /// its commits in flight.
     fn kill_process(&mut self, node: NodeId) {
-        *self.processes.entry(node).or_default() += 1;
+        self.replace_process(node);
 
         let now = self.clock.now();
         let is_in_flight =
-            |commit: &Commit| commit.node == node && commit.position.completes_at > now;
+            |commit: &Commit| commit.node == Some(node) && commit.position.completes_at > now;
         let in_flight = self.commits.iter().filter(|commit| is_in_flight(commit)).count();
         let surviving = if in_flight == 0 { 0 } else { self.rng.random_range(0..=in_flight) };
         let rolled_back: Vec<Commit> =
             self.commits.extract_if(.., |commit| is_in_flight(commit)).skip(surviving).collect();
 
         for commit in rolled_back.into_iter().rev() {
-            self.evidence.losses.extend(commit.repaired);
             for (session, before) in commit.undo {
-                let undone = self.sessions.get(&session).cloned();
                 self.put(session, before);
-                if undone.is_some_and(|entry| entry.has_ended) {
-                    self.record_lost_deletion(session);
-                }
             }
         }
+    }
+
+    /// Ends the current process of `node`, and returns the next one.
+    fn replace_process(&mut self, node: NodeId) -> Writer {
+        let now = self.clock.now();
+        let process = self.processes.entry(node).or_default();
+        self.evidence.record_exit(Writer { node, process: *process }, now);
+        *process += 1;
+
+        let writer = Writer { node, process: *process };
+        self.evidence.record_start(writer, now);
+        writer
     }
 
     /// Completes the commits that `node` has in flight.
     fn complete_commits(&mut self, node: NodeId) {
         let now = self.clock.now();
-        for commit in self.commits.iter_mut().filter(|commit| commit.node == node) {
+        for commit in self.commits.iter_mut().filter(|commit| commit.node == Some(node)) {
             commit.position.completes_at = commit.position.completes_at.min(now);
         }
     }
@@ -329,24 +304,10 @@ impl Contents {
         };
     }
 
-    /// Replaces a session's entry at once, after the commits that its old and new owner have in flight.
-    fn change_owner(&mut self, session: SessionId, entry: SessionEntry) {
-        let node = entry.owner.node;
-        let before = self.sessions.insert(session, entry);
-        let nodes = before.iter().map(|previous| previous.owner.node).chain([node]);
-        for node in nodes {
-            self.complete_commits(node);
-        }
-
-        let position = self.replication.append(self.clock.now());
-        let undo = vec![(session, before)];
-        self.commits.push(Commit { node, position, undo, repaired: vec![] });
-    }
-
     /// Returns whether new data is rejected. As in Redis, the write that crosses the limit is not.
     fn is_full(&self) -> bool {
         let entries = self.sessions.values();
-        let records = entries.flat_map(|entry| entry.updates.values().chain([&entry.snapshot]));
+        let records = entries.flat_map(|entry| entry.updates.iter().chain([&entry.checkpoint]));
         let used = || records.map(|record| record.len() as u64).sum::<u64>();
         self.clock.now() < self.full_until
             || self.plan.capacity.is_some_and(|limit| used() >= limit)
@@ -378,26 +339,23 @@ impl Contents {
         self.leases.get(&writer.node).filter(|lease| lease.process == writer.process)
     }
 
-    fn holds_lease(&self, writer: Writer) -> bool {
-        self.lease_of(writer).is_some_and(|lease| lease.until > self.clock.now())
+    /// Returns the sessions that are [`visible`](Self::visible) to `node`.
+    fn visible_sessions(&self, node: NodeId) -> impl Iterator<Item = (SessionId, &SessionEntry)> {
+        let sessions = self.sessions.keys();
+        sessions.filter_map(move |&session| Some((session, self.visible(session, node)?)))
     }
 
-    /// Returns a session that is visible to `node` and has a checkpoint.
-    fn restorable(&self, session: SessionId, node: NodeId) -> Option<&SessionEntry> {
-        self.visible(session, node).filter(|entry| !entry.snapshot.is_empty())
-    }
-
-    /// Returns a session that has not ended, unless another node is still sending its first record.
+    /// Returns a session that is not deleted, unless another node is still sending its first record.
     fn visible(&self, session: SessionId, node: NodeId) -> Option<&SessionEntry> {
         let now = self.clock.now();
         let others_in_flight = self
             .commits
             .iter()
-            .filter(|commit| commit.node != node && commit.position.completes_at > now);
+            .filter(|commit| commit.node != Some(node) && commit.position.completes_at > now);
         let is_incomplete = others_in_flight
             .flat_map(|commit| &commit.undo)
             .any(|(id, before)| *id == session && before.is_none());
-        self.sessions.get(&session).filter(|entry| !entry.has_ended && !is_incomplete)
+        self.sessions.get(&session).filter(|entry| !entry.state.is_deleted && !is_incomplete)
     }
 
     /// Waits for the replicas after a renewal, a takeover, a verification or a change of a name.
@@ -414,7 +372,7 @@ mod tests {
     use rand::SeedableRng;
     use weir_protocol::values::timestamp::Timestamp;
     use weir_runtime::timeline::Timeline;
-    use weir_store::{AcquireOutcome, SessionLog};
+    use weir_store::{AcquireOutcome, Cluster, SessionLog};
 
     use super::*;
 
@@ -485,7 +443,7 @@ mod tests {
 
             let rejected = first.commit(&[storage_write(1)]);
             assert_eq!(rejected, Err([(session, StorageError::Full)].into()));
-            assert!(leases.renew(None).unwrap().is_full);
+            assert!(leases.renew().unwrap().is_full);
             assert!(
                 second
                     .acquire(session, allow_takeover)
@@ -496,7 +454,7 @@ mod tests {
                     .is_empty()
             );
             second.commit(&[StorageWrite::Delete(session)]).unwrap();
-            assert!(!leases.renew(None).unwrap().is_full);
+            assert!(!leases.renew().unwrap().is_full);
         });
     }
 

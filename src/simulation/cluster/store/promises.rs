@@ -5,15 +5,13 @@ use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use weir_policy::durability::Durability;
-use weir_policy::ids::{NodeId, SessionId, SystemVersion};
+use weir_policy::ids::{NodeId, SessionId};
 use weir_runtime::moment::Moment;
 
-use super::{ChangeKind, Contents, Store};
-use crate::checks::losses::{StoreReport, StoredState};
+use super::{Contents, Store};
+use crate::checks::findings::LossCause;
+use crate::checks::losses::{FinalState, StoreReport};
 use crate::scenario::faults::FaultKind;
-
-/// Number of leases after a fault for which the writes of a node may wait for its quarantine.
-const RECOVERY_LEASES: u32 = 3;
 
 /// A period in which writes fail, or are too slow for the durability interval.
 #[derive(Debug, Clone)]
@@ -25,44 +23,40 @@ pub(super) struct WriteOutage {
 
 impl Store {
     /// Records a fault that was just injected into `node`, if it keeps writes from the store. Commits
-    /// that are slow or find the store full are recorded when they are made.
+    /// that are slow or fail are recorded when they are made.
     pub(crate) fn record_fault(&self, kind: FaultKind, node: NodeId, duration: Duration) {
         use FaultKind::*;
         let affected = match kind {
-            Freeze | StoreDown | StoreHangs | LeaseDown => Some(node),
-            StoreLosesAll | StoreFailsOver | PrimaryFails | ZoneCut => None,
+            Freeze | StoreDown | StoreHangs | StoreFailsOver => Some(node),
+            ZoneCut => None,
             ReplicasStall if self.waits_for_replicas() => None,
             _ => return,
         };
-
-        let mut contents = self.contents();
-        let recovery = RECOVERY_LEASES * contents.lease.unwrap_or_default();
-        let until = contents.clock.now().after(duration + recovery);
-        contents.record_write_outage(affected, until);
+        self.contents().record_write_outage(affected, duration);
     }
 
-    pub(crate) fn stored_state(&self, session: SessionId) -> StoredState {
+    pub(crate) fn final_state(&self, session: SessionId) -> FinalState {
         let contents = self.contents();
-        let evidence = &contents.evidence;
-        let is_readable = !evidence.corrupted.contains(&session);
+        let notes = contents.evidence.notes();
+        let is_corrupted = notes
+            .sessions
+            .get(&session)
+            .is_some_and(|causes| causes.contains(&LossCause::Corrupted));
         let entry = contents.sessions.get(&session);
-        let entry = entry.filter(|entry| is_readable && !entry.snapshot.is_empty());
-        StoredState {
-            version: entry.map(|entry| SystemVersion(entry.version)),
-            was_deleted: evidence.authors.contains_key(&(session, ChangeKind::Deletion)),
+        let entry =
+            entry.filter(|entry| !is_corrupted && !entry.is_behind && !entry.state.is_deleted);
+        FinalState {
+            version: entry.map(|entry| entry.version),
+            was_deleted: notes.deleted.contains(&session),
         }
     }
 
-    /// Returns what may explain the loss of a `version` that `node` has accepted.
-    pub(crate) fn report(
-        &self,
-        session: SessionId,
-        version: SystemVersion,
-        node: NodeId,
-    ) -> StoreReport {
-        let cause = self.loss_cause(session, version);
+    /// Returns what may explain the loss of an update that `node` has accepted.
+    pub(crate) fn report(&self, session: SessionId, node: NodeId) -> StoreReport {
+        let cause = self.loss_cause(session);
         let contents = self.contents();
-        let outages = contents.evidence.write_outages.iter();
+        let notes = contents.evidence.notes();
+        let outages = notes.write_outages.iter();
         let outages = outages.filter(|outage| outage.node.is_none_or(|affected| affected == node));
         StoreReport { cause, outages: outages.map(|outage| outage.period.clone()).collect() }
     }
@@ -78,8 +72,9 @@ impl Contents {
     }
 
     /// Records an outage that begins now.
-    pub(super) fn record_write_outage(&mut self, node: Option<NodeId>, until: Moment) {
-        let period = self.clock.now()..=until;
-        self.evidence.write_outages.push(WriteOutage { node, period });
+    pub(super) fn record_write_outage(&self, node: Option<NodeId>, duration: Duration) {
+        let now = self.clock.now();
+        let period = now..=now.after(duration);
+        self.evidence.notes().write_outages.push(WriteOutage { node, period });
     }
 }

@@ -7,7 +7,6 @@
 //!
 //! The replicas are represented by their position in the primary's undo log.
 
-use std::collections::BTreeMap;
 use std::ops::Range;
 use std::time::Duration;
 
@@ -21,6 +20,7 @@ use weir_store::StorageError;
 
 use super::feeds::StoredFeeds;
 use super::{Commit, Contents, Lease, SessionEntry, Store};
+use crate::checks::findings::LossCause;
 use crate::scenario::REPLICAS;
 
 /// The place of a change in the primary's log.
@@ -60,6 +60,8 @@ struct Partition {
     since: Moment,
     /// The primary of that zone, once a replica has been promoted in its place.
     former_primary: Option<Box<Contents>>,
+    /// What that replica had at its promotion, which is all that the two primaries have in common.
+    common: Option<Box<Contents>>,
 }
 
 impl Replication {
@@ -137,7 +139,8 @@ impl Store {
         }
 
         let since = contents.clock.now();
-        contents.replication.partition = Some(Partition { node, since, former_primary: None });
+        contents.replication.partition =
+            Some(Partition { node, since, former_primary: None, common: None });
 
         let detection_in_leases = contents.rng.random_range(0.1..1.5);
         contents.lease.map(|lease| lease.mul_f64(detection_in_leases))
@@ -148,9 +151,11 @@ impl Store {
         let mut contents = self.contents();
         let former_primary = Box::new(contents.clone());
         contents.promote_replica();
+        let common = Box::new(contents.clone());
 
         if let Some(partition) = &mut contents.replication.partition {
             partition.former_primary = Some(former_primary);
+            partition.common = Some(common);
         }
     }
 
@@ -160,15 +165,12 @@ impl Store {
         let Some(partition) = contents.replication.partition.take() else { return };
 
         // With replicas to wait for, the former primary has acknowledged nothing.
-        if let Some(former_primary) = partition.former_primary
+        if let Some((former_primary, common)) = partition.former_primary.zip(partition.common)
             && contents.plan.replicas == 0
         {
-            let owners = former_primary.sessions.iter().map(|(id, entry)| (entry.owner, *id));
-            contents
-                .evidence
-                .diverged
-                .extend(owners.filter(|(owner, _)| owner.node == partition.node));
-            contents.record_former_names(&former_primary.names);
+            let is_connected = |node| node == partition.node;
+            let evidence = &contents.evidence;
+            evidence.record_loss(LossCause::TwoPrimaries, &former_primary, &common, is_connected);
         }
     }
 
@@ -207,7 +209,7 @@ impl Contents {
         (partition.node == node && self.plan.replicas > 0).then_some(partition.since)
     }
 
-    pub(super) fn has_enough_replicas(&self) -> bool {
+    fn has_enough_replicas(&self) -> bool {
         self.replication.connected_replicas(self.clock.now()) >= self.plan.replicas
     }
 
@@ -275,20 +277,10 @@ impl Contents {
         let changes: Vec<Undo> = changes.map(|(_, undo)| undo.clone()).collect();
         self.resynchronize();
 
-        let mut lost_entries = BTreeMap::new();
-        for commit in commits.into_iter().rev() {
-            if self.plan.replicas > 0 {
-                self.evidence.losses.extend(commit.repaired);
-            }
-            for (session, before) in commit.undo {
-                if let Some(entry) = self.sessions.get(&session) {
-                    lost_entries.entry(session).or_insert_with(|| entry.clone());
-                }
-                self.put(session, before);
-            }
+        let before = self.clone();
+        for (session, entry) in commits.into_iter().rev().flat_map(|commit| commit.undo) {
+            self.put(session, entry);
         }
-
-        let lost_names = self.names.clone();
         for undo in changes.into_iter().rev() {
             match undo {
                 Undo::Feeds(feeds) => self.feeds = feeds,
@@ -299,11 +291,17 @@ impl Contents {
             }
         }
 
-        // With replicas to wait for, none of these changes was acknowledged, so nothing is excused.
-        self.start_run();
+        self.runs.current += 1;
+        // With replicas to wait for, none of these changes was acknowledged.
         if self.plan.replicas == 0 {
-            self.record_losses(lost_entries, lost_names);
-            self.runs.last_lossy = self.runs.current;
+            self.record_loss(LossCause::StaleReplica, &before);
         }
+    }
+
+    /// Records that this server has lost what it had `before`. A node that is cut off with a former primary
+    /// meets its loss when the partition heals.
+    pub(super) fn record_loss(&self, cause: LossCause, before: &Self) {
+        let isolated = self.replication.partition.as_ref().map(|partition| partition.node);
+        self.evidence.record_loss(cause, before, self, |node| Some(node) != isolated);
     }
 }

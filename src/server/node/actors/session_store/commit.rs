@@ -73,6 +73,9 @@ impl SessionStore {
 
     /// Returns the new sessions that must not be written to a shared store yet.
     fn sessions_without_name(&self) -> BTreeSet<SessionId> {
+        if self.environment.has_seeded_bug(SeededBug::StoresBeforeBinding) {
+            return BTreeSet::new();
+        }
         let mut unbound = self.names.upgrade().map(|names| names.unbound()).unwrap_or_default();
         // A deletion supersedes the other writes.
         unbound.retain(|&session| !self.deleted.contains(session));

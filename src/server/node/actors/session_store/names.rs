@@ -4,6 +4,7 @@
 use actix::{Context, Handler};
 use weir_policy::ids::SessionId;
 use weir_policy::names::{Binding, NameChange, NameKey};
+use weir_runtime::seeded_bug::SeededBug;
 use weir_store::{Cluster, StorageError};
 
 use super::SessionStore;
@@ -72,7 +73,10 @@ impl Handler<SyncName> for SessionStore {
             self.names.upgrade().ok_or_else(|| StorageError::new("the node has stopped"))?;
 
         let is_permitted = match change {
-            Some(NameChange::Release(session)) => self.ensure_deleted(session, ctx)?,
+            Some(NameChange::Release(session)) => {
+                self.environment.has_seeded_bug(SeededBug::FreesNameWithoutMarker)
+                    || self.ensure_deleted(session, ctx)?
+            }
             // The name of a session that has left must not be bound after its release.
             Some(NameChange::Bind(binding)) => names.is_owned(binding.session),
             Some(NameChange::Renew(_)) | None => true,
