@@ -6,6 +6,7 @@ use weir_protocol::stream::frame::EndReason;
 use weir_runtime::event::Event;
 use weir_simulation::runner;
 use weir_simulation::scenario::Scenario;
+use weir_simulation::scenario::faults::FaultKind;
 
 use super::{MIXED_FAULTS, events_of, first_event_time, run, session_end};
 use crate::support::sweep::sample_or_full;
@@ -62,6 +63,36 @@ fn short_fault_does_not_end_overlapping_longer_one() {
     for seed in 1..=20 {
         assert_eq!(run(OVERLAPPING_PARTITIONS, seed).findings.violations, [], "seed {seed}");
     }
+}
+
+/// No record exists at the first `bit_flip`, the node is down at the `store_slow`, and the client has
+/// finished before the second crash.
+const SKIPPED_FAULTS: &str = "
+name: faults that cannot happen
+time_limit: 10 s
+node: { store: {} }
+sessions:
+  - name: grid
+    system: { kind: resistor_grid, side: 3 }
+    costs: { starts_at: 10 ms, every: 20 ms, updates: 3, costs: 1 }
+    client: { opens_at: 5 ms, reconnects_after: 1 ms }
+faults:
+  - { at: 1 ms, kind: bit_flip }
+  - { at: 20 ms, kind: crash, duration: 100 ms }
+  - { at: 40 ms, kind: store_slow, duration: 10 ms }
+  - { at: 5 s, kind: crash }
+expect: [{ source: fault, event: store_slow, after: 40 ms, by: 41 ms }]
+";
+
+#[test]
+fn store_fault_happens_while_its_node_is_down_and_skipped_faults_are_named() {
+    let outcome = run(SKIPPED_FAULTS, 1);
+    assert_eq!(outcome.findings.violations, []);
+
+    let skipped = outcome.skipped_faults.iter().map(|fault| (fault.kind, fault.at.0.as_millis()));
+    assert_eq!(Vec::from_iter(skipped), [(FaultKind::BitFlip, 1), (FaultKind::Crash, 5_000)]);
+    let counts = outcome.faults.iter().map(|(kind, stats)| (*kind, stats.count));
+    assert_eq!(Vec::from_iter(counts), [(FaultKind::Crash, 1), (FaultKind::StoreSlow, 1)]);
 }
 
 #[test]

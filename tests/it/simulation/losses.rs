@@ -1,15 +1,17 @@
-//! The count of the acknowledged updates and sessions that a run has lost.
+//! The count of the acknowledged updates and sessions that a run has lost, and what their owners do.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use weir_policy::invariants::Invariant;
 use weir_runtime::event::Event;
 use weir_simulation::checks::findings::{LossCause, LossReason};
 use weir_simulation::runner::RunOutcome;
 use weir_simulation::trace::TraceEntry;
 
-use super::{events_of, run};
+use super::{ERASURE, STALE_FAILOVER, events_of, run};
 use crate::support::simulation::weir;
+use crate::support::sweep::sample_or_full;
 
 const SENDER: &str = "costs: { starts_at: 200 ms, every: 3 ms, updates: 60, costs: 1 }, \
                       client: { reconnects_after: 5 ms }";
@@ -19,7 +21,7 @@ const STALE_REPLICA: &str = "
 name: a failover to a replica that is behind
 time_limit: 100 s
 nodes: 2
-node: { store: { durability: interval } }
+node: { store: { durability: interval, replicas: 0 } }
 sessions:
   - name: grid
     system: { kind: cycle, unknowns: 8 }
@@ -122,7 +124,7 @@ fn session_without_a_store_is_lost_with_its_updates() {
 }
 
 #[test]
-fn failing_store_excuses_a_pending_update_that_is_overdue() {
+fn pending_update_is_overdue_while_the_store_fails() {
     let faults = format!("{{ at: 210 ms, kind: store_down, duration: 1 s }}, {}", crash_at(300));
     let outcome = run(&scenario("{ durability: interval }", SENDER, &faults), 1);
     assert!(lost_updates(&outcome).contains_key(&LossReason::StoreFailing), "{}", outcome.trace);
@@ -139,7 +141,7 @@ fn updates_that_the_store_has_lost_are_counted_in_both_modes() {
         });
         assert_eq!(restored, Some(0));
 
-        let reason = LossReason::Store(LossCause::OwnerFailed);
+        let reason = LossReason::Store(LossCause::StaleReplica);
         assert_eq!(lost_updates(&outcome), [(reason, 9)].into(), "{durability}");
         // The first was acknowledged at 1 s, and its node failed at 9.2 s.
         let age = outcome.findings.total_lost().max_age;
@@ -169,11 +171,36 @@ fn summary_report_and_sweep_state_the_losses() {
     assert!(sweep.contains("in 2 runs, but 2 of them lost 18 acknowledged updates."), "{sweep}");
 }
 
-/// In these runs the store issues an epoch twice, and the second owner begins it with a replacement.
 #[test]
-fn replacement_in_a_reissued_epoch_is_not_counted_as_lost() {
-    for seed in [413, 545, 723] {
-        let outcome = run(include_str!("../../../scenarios/randomized/replacements.yaml"), seed);
-        assert_eq!(outcome.findings.violations, [], "seed {seed}");
+fn safe_settings_lose_nothing_in_the_same_failover() {
+    let outcome = run(&STALE_REPLICA.replace("durability: interval, replicas: 0", ""), 1);
+    assert_eq!(lost_updates(&outcome), [].into());
+    assert_eq!(outcome.skipped_faults, []);
+}
+
+#[test]
+fn running_owner_reports_a_loss_and_saves_its_copy() {
+    for (text, cause) in [(ERASURE, LossCause::Erased), (STALE_FAILOVER, LossCause::StaleReplica)] {
+        let outcome = run(text, 1);
+        assert!(lost_updates(&outcome).keys().eq([&LossReason::Store(cause)]), "{}", outcome.trace);
+        assert_eq!(outcome.findings.check_counts[&Invariant::LossesAreReported], 1);
+
+        let count = |is_counted: fn(&Event) -> bool| {
+            events_of(&outcome.trace, "grid").filter(|record| is_counted(&record.event)).count()
+        };
+        assert_eq!(count(|event| matches!(event, Event::SessionLost { .. })), 1);
+        assert_eq!(count(|event| matches!(event, Event::CopySaved { .. })), 1);
+        assert_eq!(count(|event| matches!(event, Event::SessionRestored { .. })), 0);
     }
+}
+
+#[test]
+fn invariants_hold_under_random_faults_with_unsafe_settings() {
+    let mut reports = 0;
+    for seed in 1..=sample_or_full(12, 200) {
+        let outcome = run(include_str!("../../../scenarios/randomized/unsafe_store.yaml"), seed);
+        assert_eq!(outcome.findings.violations, [], "seed {seed}");
+        reports += outcome.findings.check_counts.get(&Invariant::LossReportsAreTrue).unwrap_or(&0);
+    }
+    assert!(reports > 0);
 }

@@ -17,6 +17,7 @@ mod losses;
 mod objectives;
 mod protocols;
 mod reference;
+mod regressions;
 mod reports;
 mod scheduling;
 mod seeded_bugs;
@@ -46,6 +47,8 @@ const SWARM_OWNERS: &str = include_str!("../../../scenarios/randomized/swarm_own
 const SWARM_DAY: &str = include_str!("../../../scenarios/randomized/swarm_day.yaml");
 const SUBSCRIBERS: &str = include_str!("../../../scenarios/randomized/subscribers.yaml");
 const CRASH: &str = include_str!("../../../scenarios/node/crash.yaml");
+const ERASURE: &str = include_str!("../../../scenarios/store/erasure.yaml");
+const STALE_FAILOVER: &str = include_str!("../../../scenarios/store/stale_replica.yaml");
 const MIXED_FAULTS: &str = include_str!("../../../scenarios/randomized/mixed_faults.yaml");
 const CLIENT_DISCONNECT: &str = include_str!("../../../scenarios/sessions/client_disconnect.yaml");
 

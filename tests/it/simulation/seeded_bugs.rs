@@ -7,7 +7,9 @@ use weir_simulation::minimize::minimize;
 use weir_simulation::runner;
 use weir_simulation::scenario::Scenario;
 
-use super::{MEMORY_CORRUPTION, MIXED_FAULTS, SUBSCRIBERS, SWARM_DAY, SWARM_OWNERS};
+use super::{
+    ERASURE, MEMORY_CORRUPTION, MIXED_FAULTS, STALE_FAILOVER, SUBSCRIBERS, SWARM_DAY, SWARM_OWNERS,
+};
 use crate::support::simulation::BYZANTINE;
 use crate::support::sweep::sample_or_full;
 
@@ -59,6 +61,21 @@ faults:
   - { at: 150 ms, kind: store_down, duration: 5 s }
 ";
 
+/// The node has bound the name, but loses power before the first checkpoint has reached the store.
+const INTERRUPTED_CREATION: &str = "
+name: an interrupted creation
+time_limit: 60 s
+nodes: 2
+node: { store: { latency: 20 ms } }
+sessions:
+  - name: grid
+    named: true
+    system: { kind: resistor_grid, side: 3 }
+    costs: { starts_at: 1 ms, every: 10 ms, updates: 2, costs: 1 }
+    client: { reconnects_after: 5 ms }
+faults: [{ at: 10 ms, kind: power_loss, duration: 10 s }]
+";
+
 /// Defines one test per seeded bug, from the invariant that it violates, a scenario and a known
 /// seed.
 macro_rules! seeded_bugs {
@@ -94,7 +111,13 @@ seeded_bugs! {
     ignores_memory_limit: IgnoresMemoryLimit breaks MemoryIsBounded in LOW_MEMORY at 1;
     takes_over_from_live_owner: TakesOverFromLiveOwner breaks AcknowledgedUpdatesSurvive in LOST_LEASE at 1;
     continues_without_lease: ContinuesWithoutLease breaks SessionsHaveOneOwner in SWARM_OWNERS at 2;
-    ignores_store_data_loss: IgnoresStoreDataLoss breaks AcknowledgedUpdatesSurvive in SWARM_DAY at 14;
+    ignores_store_data_loss: IgnoresStoreDataLoss breaks LostSessionsStop in ERASURE at 1;
+    hides_loss: HidesLoss breaks LossesAreReported in ERASURE at 1;
+    discards_copy: DiscardsCopy breaks LossesAreReported in STALE_FAILOVER at 1;
+    restores_older_records: RestoresOlderRecords breaks LostSessionsStop in STALE_FAILOVER at 1;
+    reports_takeover_as_loss: ReportsTakeoverAsLoss breaks LossReportsAreTrue in SWARM_OWNERS at 1;
+    stores_before_binding: StoresBeforeBinding breaks NamesAreStable in REUSED_NAMES at 1;
+    frees_name_without_marker: FreesNameWithoutMarker breaks NamesAreStable in INTERRUPTED_CREATION at 1;
     retries_unkeyed_updates: RetriesUnkeyedUpdates breaks UpdatesApplyOnce in SWARM_DAY at 105;
     relays_one_too_late: RelaysOneTooLate breaks FramesAreNumbered in SWARM_DAY at 22;
     relays_twice: RelaysTwice breaks RequestsTakeOneHop in SWARM_DAY at 57;
@@ -113,12 +136,8 @@ seeded_bugs! {
     mislabels_outputs: MislabelsOutputs breaks OutputsAreCorrect in NETWORK at 2;
     mislabels_system: MislabelsSystem breaks WhatIfsAreCorrect in NETWORK at 1;
     watch_ignores_errors: WatchIgnoresErrors breaks WatchesAreCurrent in NETWORK at 4;
-    deletion_yields_to_takeover: DeletionYieldsToTakeover breaks DeletionsAreFinal in REUSED_NAMES at 20;
-    earlier_binding_wins: EarlierBindingWins breaks LatestSessionHasName in REUSED_NAMES at 29;
-    ignores_unrepaired_peers: IgnoresUnrepairedPeers breaks NamesAreStable in REUSED_NAMES at 6;
     ends_restored_session: EndsRestoredSession breaks AcknowledgedUpdatesSurvive in REUSED_NAMES at 1;
     authority_ignores_replicas: AuthorityIgnoresReplicas breaks NamesAreStable in ZONE_FAILURES at 1;
-    later_epoch_wins: LaterEpochWins breaks AcknowledgedUpdatesSurvive in SWARM_DAY at 75;
     ignores_window: IgnoresWindow breaks QueuesAreBounded in BACKPRESSURE at 1;
     forgets_queued_updates: ForgetsQueuedUpdates breaks StormsDrain in STORM_IN_OUTAGE at 1;
     rejects_update_in_doubt: RejectsUpdateInDoubt breaks UpdatesApplyOnce in STORM_IN_OUTAGE at 1;

@@ -8,7 +8,6 @@ use weir_protocol::stream::frame::FrameBody;
 use weir_runtime::event::Event;
 use weir_runtime::moment::Moment;
 use weir_runtime::recorder::Record;
-use weir_simulation::checks::findings::LossCause;
 use weir_simulation::runner;
 use weir_simulation::scenario::Scenario;
 use weir_simulation::trace::TraceEntry;
@@ -54,11 +53,10 @@ fn cluster_invariants_hold_for_requests_at_any_node() {
 }
 
 #[test]
-fn no_run_is_excused_if_writes_wait_for_a_replica() {
+fn failovers_and_partitions_lose_nothing_with_safe_settings() {
     let scenario =
         Scenario::from_yaml(include_str!("../../../scenarios/randomized/zone_failures.yaml"))
             .unwrap();
-    assert!(scenario.promises_no_loss());
     for seed in 1..=sample_or_full(8, 200) {
         let findings = runner::run(&scenario, seed).unwrap().findings;
         assert_eq!(
@@ -148,7 +146,7 @@ fn reused_name_stands_for_its_latest_session_under_random_faults() {
         assert_eq!(findings.violations, [], "seed {seed}");
         checked.extend(findings.check_counts.into_keys());
     }
-    let expected = [Invariant::LatestSessionHasName, Invariant::DeletionsAreFinal];
+    let expected = [Invariant::NamesAreStable, Invariant::DeletionsAreFinal];
     assert!(checked.is_superset(&expected.into()));
 }
 
@@ -171,65 +169,6 @@ fn seed_determines_node_count() {
     let scenario = Scenario::from_yaml(SWARM_DAY).unwrap();
     let counts: BTreeSet<u16> = (1..=48).map(|seed| scenario.instantiate(seed).nodes).collect();
     assert_eq!(counts, (3..=7).collect());
-}
-
-/// Runs the minimized scenarios of past failures, each with its seed.
-#[test]
-fn regression_scenarios_pass() {
-    for (seed, text) in [
-        (1113, include_str!("../cases/simulations/storm-overtakes-a-report-1113.yaml")),
-        (2818, include_str!("../cases/simulations/session-ends-with-an-update-in-doubt-2818.yaml")),
-        (4178, include_str!("../cases/simulations/store-hangs-before-rewrite-4178.yaml")),
-        (2371, include_str!("../cases/simulations/failed-creation-was-joined-2371.yaml")),
-        (3770, include_str!("../cases/simulations/storm-before-subscription-3770.yaml")),
-        (1642, include_str!("../cases/simulations/creation-during-a-drain-1642.yaml")),
-        (757, include_str!("../cases/simulations/two-store-outages-757.yaml")),
-        (825, include_str!("../cases/simulations/reconnect-after-total-store-loss-825.yaml")),
-        (1367, include_str!("../cases/simulations/crash-during-rewrite-1367.yaml")),
-        (1038, include_str!("../cases/simulations/store-loses-latest-epoch-1038.yaml")),
-        (817, include_str!("../cases/simulations/reconnect-to-former-owner-817.yaml")),
-        (5303, include_str!("../cases/simulations/reconnect-to-draining-owner-5303.yaml")),
-        (3020, include_str!("../cases/simulations/drain-after-store-loss-3020.yaml")),
-        (3754, include_str!("../cases/simulations/owner-recovers-before-not-found-3754.yaml")),
-        (714, include_str!("../cases/simulations/retry-delays-commits-714.yaml")),
-        (2065, include_str!("../cases/simulations/epoch-issued-twice-2065.yaml")),
-        (900457, include_str!("../cases/simulations/alone-at-last-renewal-900457.yaml")),
-        (4750, include_str!("../cases/simulations/freeze-before-rewrite-4750.yaml")),
-        (6471, include_str!("../cases/simulations/reply-before-renewal-6471.yaml")),
-        (9581, include_str!("../cases/simulations/resident-orphan-9581.yaml")),
-        (10826, include_str!("../cases/simulations/finish-during-lost-read-10826.yaml")),
-        (5343, include_str!("../cases/simulations/store-loses-takeover-and-deletion-5343.yaml")),
-        (373, include_str!("../cases/simulations/takeover-during-startup-373.yaml")),
-        (7781, include_str!("../cases/simulations/eviction-while-store-is-full-7781.yaml")),
-        (5987, include_str!("../cases/simulations/name-rolled-back-5987.yaml")),
-        (9594, include_str!("../cases/simulations/creation-finds-corrupt-session-9594.yaml")),
-        (17138, include_str!("../cases/simulations/name-at-node-without-lease-17138.yaml")),
-        (5570, include_str!("../cases/simulations/name-of-corrupt-session-5570.yaml")),
-        (2304, include_str!("../cases/simulations/evicted-session-lost-twice-2304.yaml")),
-        (591, include_str!("../cases/simulations/stale-name-during-outage-591.yaml")),
-        (2035, include_str!("../cases/simulations/stale-name-at-draining-node-2035.yaml")),
-        (133, include_str!("../cases/simulations/stream-at-node-without-leases-133.yaml")),
-        (2180, include_str!("../cases/simulations/deletion-while-owner-is-cut-off-2180.yaml")),
-        (2346, include_str!("../cases/simulations/lease-expires-during-deletion-2346.yaml")),
-        (2346, include_str!("../cases/simulations/release-after-fenced-deletion-2346.yaml")),
-        (7330, include_str!("../cases/simulations/erasure-after-lost-takeover-7330.yaml")),
-        (9842, include_str!("../cases/simulations/eviction-before-repair-9842.yaml")),
-        (30, include_str!("../cases/simulations/name-given-in-minority-zone-30.yaml")),
-        (75, include_str!("../cases/simulations/minority-zone-overwrites-updates-75.yaml")),
-        (976, include_str!("../cases/simulations/deletion-in-doubt-976.yaml")),
-        (2107, include_str!("../cases/simulations/contested-name-after-failover-2107.yaml")),
-        (18035, include_str!("../cases/simulations/exit-without-releasing-lease-18035.yaml")),
-        (2739, include_str!("../cases/simulations/write-with-expired-lease-2739.yaml")),
-        (3135, include_str!("../cases/simulations/epoch-of-two-primaries-3135.yaml")),
-        (135, include_str!("../cases/simulations/name-read-from-former-primary-135.yaml")),
-        (2466, include_str!("../cases/simulations/superseded-in-two-epochs-2466.yaml")),
-        (1, include_str!("../cases/simulations/deletion-with-a-failed-write-1.yaml")),
-        (1, include_str!("../cases/simulations/outage-outlasts-the-idle-timeout-1.yaml")),
-        (8352, include_str!("../cases/simulations/deletion-lost-in-a-partition-8352.yaml")),
-    ] {
-        let outcome = runner::run(&Scenario::from_yaml(text).unwrap(), seed).unwrap();
-        assert_eq!(outcome.findings.violations, [], "seed {seed}");
-    }
 }
 
 #[test]
@@ -257,157 +196,6 @@ fn session_whose_first_checkpoint_fails_is_rejected_in_both_modes() {
             outcome.trace
         );
     }
-}
-
-#[test]
-fn draining_node_rewrites_session_that_failed_during_quarantine() {
-    let text = include_str!("../cases/simulations/drain-after-full-store-7525.yaml");
-    let findings = run(text, 7525).findings;
-    assert_eq!((findings.violations, findings.losses), (vec![], BTreeSet::new()));
-}
-
-#[test]
-fn takeover_that_a_full_store_has_lost_stays_with_its_owner() {
-    let text = include_str!("../cases/simulations/takeover-lost-in-full-store-15972.yaml");
-    let findings = run(text, 15972).findings;
-    assert_eq!((findings.violations, findings.losses), (vec![], BTreeSet::new()));
-}
-
-#[test]
-fn excuse_names_only_the_destroyed_versions() {
-    let outcome = run(include_str!("../cases/simulations/loss-of-two-versions.yaml"), 1);
-    assert_eq!(outcome.findings.violations, []);
-    let count = |text| outcome.trace.matches(text).count();
-    // The client resends only excused updates, so the final check would find any other loss.
-    assert_eq!((count("missed versions 9 to 10"), count("duplicate of")), (2, 0));
-}
-
-/// The store loses all data just after the renewals at 400 ms, and the second update is sent to node
-/// 2 before the next ones.
-#[test]
-fn missed_durable_data_is_reported_by_cause() {
-    let check = |fault: &str, expected: &[LossCause]| {
-        let text = format!(
-            "name: data loss\ntime_limit: 10 s\nnodes: 3\n\
-             node: {{ store: {{ durability: sync, lease: 300 ms }} }}\n\
-             sessions: [{{ name: grid, system: {{ kind: resistor_grid, side: 4 }}, \
-             costs: {{ starts_at: 1 ms, every: 450 ms, updates: 2, costs: 1 }}, \
-             client: {{ reconnects_after: 10 ms, sender_node: 2 }} }}]\n\
-             faults: [{{ at: 410 ms, kind: store_loses_all }}, {{ {fault} }}]\n"
-        );
-        let findings = run(&text, 1).findings;
-        assert_eq!(findings.violations, [], "{fault}");
-        assert_eq!(Vec::from_iter(findings.losses), expected, "{fault}");
-    };
-    check("at: 420 ms, kind: crash, duration: 1 s", &[LossCause::OwnerFailed]);
-    check("at: 510 ms, kind: crash, duration: 1 s", &[]);
-    check("node: 2, at: 300 ms, kind: crash, duration: 130 ms", &[]);
-    check("at: 420 ms, kind: freeze, duration: 1 s", &[LossCause::OwnerCutOff]);
-}
-
-#[test]
-fn name_is_not_reused_until_the_owner_of_a_returned_session_has_noticed_its_deletion() {
-    let case = include_str!("../cases/simulations/name-reused-during-a-late-repair-8288.yaml");
-    assert_eq!(run(case, 8288).findings.violations, []);
-}
-
-#[test]
-fn session_whose_creation_a_takeover_has_completed_keeps_its_name_against_an_earlier_one() {
-    let cases = [
-        (9701, include_str!("../cases/simulations/creation-completed-by-a-takeover-9701.yaml")),
-        (11638, include_str!("../cases/simulations/creation-completed-by-a-takeover-11638.yaml")),
-    ];
-    for (seed, case) in cases {
-        assert_eq!(run(case, seed).findings.violations, [], "seed {seed}");
-    }
-}
-
-#[test]
-fn cleanup_of_a_failed_creation_yields_to_a_takeover_that_a_client_has_joined() {
-    let case = include_str!("../cases/simulations/abandoned-session-taken-over-2531.yaml");
-    assert_eq!(run(case, 2531).findings.violations, []);
-}
-
-#[test]
-fn name_is_not_freed_by_a_deletion_that_a_takeover_fences() {
-    let case = include_str!("../cases/simulations/name-freed-before-a-fenced-deletion-17128.yaml");
-    assert_eq!(run(case, 17128).findings.violations, []);
-}
-
-#[test]
-fn session_that_the_store_never_accepted_may_be_lost_although_it_was_claimed() {
-    let case =
-        include_str!("../cases/simulations/claim-of-a-session-that-was-never-stored-19903.yaml");
-    assert_eq!(run(case, 19903).findings.violations, []);
-}
-
-#[test]
-fn documented_losses_are_attributed_to_their_causes() {
-    let cases = [
-        (
-            18929,
-            include_str!("../cases/simulations/corrupt-session-dropped-before-shutdown-18929.yaml"),
-            LossCause::Corrupted,
-        ),
-        (
-            17247,
-            include_str!("../cases/simulations/confirmation-lost-in-second-failover-17247.yaml"),
-            LossCause::TwoPrimaries,
-        ),
-        (
-            19536,
-            include_str!("../cases/simulations/name-given-by-two-primaries-19536.yaml"),
-            LossCause::NameGivenTwice,
-        ),
-        (
-            5061,
-            include_str!("../cases/simulations/evicted-on-a-former-primary-5061.yaml"),
-            LossCause::NotInMemory,
-        ),
-        (
-            14614,
-            include_str!("../cases/simulations/claim-without-data-14614.yaml"),
-            LossCause::OwnerFailed,
-        ),
-        (
-            14501,
-            include_str!("../cases/simulations/store-returns-after-the-final-commit-14501.yaml"),
-            LossCause::UnavailableAtShutdown,
-        ),
-        (
-            7391,
-            include_str!(
-                "../cases/simulations/deleted-session-taken-over-on-a-former-primary-7391.yaml"
-            ),
-            LossCause::TwoPrimaries,
-        ),
-    ];
-    for (seed, text, cause) in cases {
-        let findings = run(text, seed).findings;
-        assert_eq!(findings.violations, [], "seed {seed}");
-        assert!(findings.losses.contains(&cause), "seed {seed}: {:?}", findings.losses);
-    }
-}
-
-#[test]
-fn name_is_not_given_twice_with_replicas() {
-    let text = include_str!("../cases/simulations/name-given-by-two-primaries-19536.yaml");
-    let findings = run(&text.replace("replicas: 0", "replicas: 1"), 19536).findings;
-    assert_eq!(findings.violations, []);
-    assert!(!findings.losses.contains(&LossCause::NameGivenTwice));
-}
-
-#[test]
-fn history_from_a_former_primary_replaces_an_erased_one_only_without_replicas() {
-    let text = include_str!("../cases/simulations/erasure-after-partition-20.yaml");
-    let outcome = run(text, 20);
-    assert_eq!(outcome.findings.violations, []);
-    assert_eq!(Vec::from_iter(outcome.findings.losses), [LossCause::TwoPrimaries]);
-    assert!(outcome.trace.matches("session_lost first versions after").count() > 0);
-
-    let findings = run(&text.replace("replicas: 0", "replicas: 1"), 20).findings;
-    assert_eq!(findings.violations, []);
-    assert!(findings.losses.is_empty(), "{:?}", findings.losses);
 }
 
 /// Returns a three-node scenario in which the session's owner fails at `at_ms` and stays down until
