@@ -90,7 +90,8 @@ impl Handler<AcquireSession> for SessionStore {
 
         // A session that is behind does not run, and the copy of its last owner may still be on its way.
         if matches!(&outcome, AcquireOutcome::Acquired(stored) if !stored.is_behind) {
-            self.departed.remove(session);
+            self.lost.remove(&session);
+            self.fenced.remove(session);
             // Only a store that has lost the deletion still has the session.
             self.deleted.remove(session);
         }

@@ -10,8 +10,8 @@ use crate::messages::{ConfirmStored, ReadStored};
 impl SessionStore {
     /// Fails if a write of `session` has failed, or this node has given the session up.
     fn check_stored(&self, session: SessionId) -> Result<(), StorageError> {
-        let error = self.sticky_errors.get(&session).or(self.departed.get(session));
-        error.cloned().map_or(Ok(()), Err)
+        let error = self.sticky_errors.get(&session).cloned().or(self.departure(session));
+        error.map_or(Ok(()), Err)
     }
 }
 

@@ -19,7 +19,7 @@ impl SessionStore {
         self.unwritten.forget(session);
         self.owned.remove(&session);
 
-        self.deleted.insert(session, ());
+        self.deleted.insert(session);
         self.pending.writes.push(StorageWrite::Delete(session));
         self.commit_soon(ctx);
     }

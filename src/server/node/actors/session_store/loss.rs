@@ -9,6 +9,7 @@ use weir_policy::ids::SessionId;
 use weir_protocol::storage::backup::{BackupHeader, encode_copy};
 use weir_protocol::storage::record::SessionRecord;
 use weir_runtime::event::Event;
+use weir_runtime::origin::Scope;
 use weir_store::StorageError;
 
 use super::SessionStore;
@@ -17,6 +18,7 @@ use crate::messages::SessionDeparted;
 /// The export of a lost session, until it is saved.
 pub(super) struct UnsavedCopy {
     export: Vec<u8>,
+    scope: Scope,
     has_failed: bool,
 }
 
@@ -34,26 +36,50 @@ impl SessionStore {
     pub(super) fn give_up(&mut self, session: SessionId, error: StorageError) {
         let last_checkpoint = self.unwritten.take_waiting(session);
         if error == StorageError::Lost {
-            self.environment.recorder.record(Event::SessionLost { session });
+            self.report_loss(session);
+            self.lost.insert(session);
             // The store may have lost other sessions too.
             self.verification.is_due = true;
             if let Some(checkpoint) = last_checkpoint {
                 let record = SessionRecord::from_bytes(session, checkpoint.record());
                 self.save_copy(record.expect("this process has encoded the record"));
             }
+        } else {
+            self.fenced.insert(session);
         }
 
         self.sticky_errors.remove(&session);
         self.owned.remove(&session);
         self.pending.discard_records(session);
-        self.departed.insert(session, error);
         self.directory.do_send(SessionDeparted(session));
+    }
+
+    /// Returns the error with which this node has given `session` up, if it has.
+    pub(super) fn departure(&self, session: SessionId) -> Option<StorageError> {
+        if self.lost.contains(&session) {
+            Some(StorageError::Lost)
+        } else {
+            self.fenced.contains(session).then_some(StorageError::Fenced)
+        }
+    }
+
+    /// Reports a lost session with its name and tenant, by which an operator finds it in a backup.
+    fn report_loss(&self, session: SessionId) {
+        let owned = self.names.upgrade().and_then(|names| names.owned(session));
+        let (tenant, name) = owned.map(|owned| (owned.key.tenant, owned.key.name)).unzip();
+        let scope = Scope { tenant, session: name, origin: None };
+        self.environment.recorder.record_in(&scope, Event::SessionLost { session });
     }
 
     pub(super) fn save_copy(&mut self, record: SessionRecord) {
         let session = record.session;
+        let scope = Scope {
+            tenant: Some(record.tenant.clone()),
+            session: record.stream.name,
+            origin: None,
+        };
         let export = encode_copy(&BackupHeader::new(self.environment.clock.wall()), record);
-        self.unsaved.insert(session, UnsavedCopy { export, has_failed: false });
+        self.unsaved.insert(session, UnsavedCopy { export, scope, has_failed: false });
         self.save_copies();
     }
 
@@ -63,12 +89,13 @@ impl SessionStore {
         let recorder = &self.environment.recorder;
         self.unsaved.retain(|&session, copy| match cluster.save_copy(session, &copy.export) {
             Ok(location) => {
-                recorder.record(Event::CopySaved { session, location });
+                recorder.record_in(&copy.scope, Event::CopySaved { session, location });
                 false
             }
             Err(error) => {
                 if !std::mem::replace(&mut copy.has_failed, true) {
-                    recorder.record(Event::CopyFailed { session, error: error.to_string() });
+                    let event = Event::CopyFailed { session, error: error.to_string() };
+                    recorder.record_in(&copy.scope, event);
                 }
                 true
             }

@@ -32,7 +32,7 @@ mod startup;
 mod unwritten;
 mod verification;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -89,10 +89,12 @@ pub(crate) struct SessionStore {
 
     // The sessions whose writes are not staged, in the order in which `stage` checks them.
     /// Recently deleted sessions. Their writes are discarded, and reported as successful.
-    deleted: RecentSessions<()>,
-    /// Sessions that were recently taken over or lost. Their writes fail with that error, until this node
-    /// acquires them again.
-    departed: RecentSessions<StorageError>,
+    deleted: RecentSessions,
+    /// Sessions that the store has lost. Their writes fail until this node acquires them again, and their
+    /// checkpoints become copies. None is forgotten, because an erasure loses all sessions at once.
+    lost: BTreeSet<SessionId>,
+    /// Sessions that were recently taken over. Their writes fail until this node acquires them again.
+    fenced: RecentSessions,
     /// Sessions with a failed write. Appending would leave a gap, so their updates fail with the
     /// same error until they send a new checkpoint.
     sticky_errors: BTreeMap<SessionId, StorageError>,
@@ -148,8 +150,9 @@ impl SessionStore {
             is_starting: false,
             unwritten: UnwrittenCheckpoints::default(),
             owned: BTreeMap::new(),
-            deleted: RecentSessions::new(),
-            departed: RecentSessions::new(),
+            deleted: RecentSessions::default(),
+            lost: BTreeSet::new(),
+            fenced: RecentSessions::default(),
             sticky_errors: BTreeMap::new(),
             verification: VerificationSchedule::default(),
             was_full: false,

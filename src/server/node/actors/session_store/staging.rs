@@ -30,7 +30,7 @@ impl SessionStore {
             ack.resolve(Ok(())).send();
             return;
         }
-        if let Some(error) = self.departed.get(session).cloned() {
+        if let Some(error) = self.departure(session) {
             if let (StorageError::Lost, StoreWrite::Checkpoint(record)) = (&error, contents) {
                 self.save_copy(*record);
             }
