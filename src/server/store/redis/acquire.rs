@@ -3,7 +3,7 @@
 //! A node reads the session's state and all leases, and then starts the next epoch on the condition that
 //! the state has not changed. If another node was faster, it starts again.
 
-use weir_policy::claim::Claim;
+use weir_policy::claim::{Claim, Verdict};
 use weir_policy::ids::SessionId;
 
 use super::RedisStorage;
@@ -33,11 +33,15 @@ impl RedisStorage {
         let connects_at_start = self.connection.connects;
 
         loop {
-            let (found, nodes) = self.read_state_and_leases(session)?;
+            let found = self.read_state(session)?;
             self.give_up_unless_owned(session, found.as_ref())?;
             let Some(hash) = found.filter(|hash| !hash.state.is_deleted) else {
                 return Ok(AcquireOutcome::Missing);
             };
+
+            // The leases must be read after the state, which a Redis Cluster does not promise within one
+            // round trip. Otherwise the owner could renew and confirm in between, unnoticed.
+            let nodes = Nodes::parse(self.connection.query(&Nodes::read_command()))?;
 
             // The caller has not seen the leases of a primary that this call has moved to.
             let may_take_over = allow_takeover && connects_at_start == self.connection.connects;
@@ -53,20 +57,19 @@ impl RedisStorage {
         }
     }
 
-    fn read_state_and_leases(
-        &mut self,
-        session: SessionId,
-    ) -> Result<(Option<SessionHash>, Nodes), StorageError> {
-        let commands = [state_command(session), Nodes::read_command()];
-        let mut replies = self.connection.query_all(&commands)?;
-        let nodes = Nodes::parse(replies.remove(1))?;
-        let mut found = SessionHash::parse(replies.remove(0))?;
-
-        // A former primary lacks the later sessions, and a deletion may not be replicated yet.
-        if found.as_ref().is_none_or(|hash| hash.state.is_deleted) {
-            found = SessionHash::parse(self.connection.write(&state_command(session)))?;
+    /// Reads the state of `session`. Waits for the replicas if it is bad news, which a former primary can
+    /// have too: that lacks the later sessions and writes, and a deletion may not be replicated yet.
+    fn read_state(&mut self, session: SessionId) -> Result<Option<SessionHash>, StorageError> {
+        let found = SessionHash::parse(self.connection.query(&state_command(session)))?;
+        let claim = self.claims.get(&session);
+        let is_expected = |hash: &SessionHash| {
+            !hash.state.is_deleted
+                && claim.is_none_or(|claim| claim.judge(Some(&hash.state)) == Verdict::Owned)
+        };
+        if found.as_ref().is_some_and(is_expected) {
+            return Ok(found);
         }
-        Ok((found, nodes))
+        SessionHash::parse(self.connection.write(&state_command(session)))
     }
 
     /// Ends the claim to an evicted session, if there is one and `found` contradicts it.
@@ -143,7 +146,7 @@ impl RedisStorage {
         if !self.claims.contains_key(&session) {
             return Ok(());
         }
-        let found = SessionHash::parse(self.connection.query(&state_command(session)))?;
+        let found = self.read_state(session)?;
         self.give_up_unless_owned(session, found.as_ref())?;
         let Some(hash) = found.filter(|_| self.claims.contains_key(&session)) else {
             return Ok(());
