@@ -41,6 +41,8 @@ pub struct StoredState {
     /// Whether the log has all its parts.
     pub is_complete: bool,
     pub is_deleted: bool,
+    /// Whether the store lacked the session when it was marked as deleted, to free its name.
+    pub was_missing: bool,
 }
 
 impl StoredState {
@@ -128,7 +130,9 @@ impl Claim {
             return if self.acknowledged.is_some() { Verdict::Lost } else { Verdict::Owned };
         };
         if stored.is_deleted {
-            return Verdict::Superseded;
+            // Another node can notice a loss first, and take it for an interrupted creation.
+            let is_lost = stored.was_missing && self.acknowledged.is_some();
+            return if is_lost { Verdict::Lost } else { Verdict::Superseded };
         }
         if stored.owner != Some(self.process) {
             return if self.has_survived_in(stored) { Verdict::Superseded } else { Verdict::Lost };

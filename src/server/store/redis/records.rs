@@ -13,6 +13,7 @@
 //! | `parts` | the length that the log must have |
 //! | `confirmations` | how often owners have confirmed the session |
 //! | `behind` | present if an owner has stopped the session, because durable versions are missing |
+//! | `was_missing` | present in the marker of a session that Redis lacked when it was deleted |
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -67,6 +68,7 @@ impl SessionHash {
             handovers: handovers.transpose().map_err(malformed)?.unwrap_or_default(),
             is_complete: number("parts")? == Some(log_length),
             is_deleted: owner_text == "deleted" || owner_text == "ended",
+            was_missing: fields.contains_key("was_missing"),
         };
         let confirmations = number("confirmations")?.unwrap_or_default();
         Ok(Some(Self { state, owner, confirmations, is_behind: fields.contains_key("behind") }))

@@ -155,7 +155,8 @@ impl Contents {
             return Outcome::Rejected;
         }
 
-        let state = StoredState { is_deleted: true, ..StoredState::default() };
+        let was_missing = self.sessions.get(&session).is_none_or(|entry| entry.state.was_missing);
+        let state = StoredState { is_deleted: true, was_missing, ..StoredState::default() };
         self.sessions.insert(session, SessionEntry { state, ..SessionEntry::default() });
         Outcome::Applied
     }

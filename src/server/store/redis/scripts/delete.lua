@@ -17,5 +17,9 @@ end
 
 redis.call('UNLINK', state_key, log_key)
 redis.call('HSET', state_key, 'epoch', 0, 'owner', 'deleted', 'sequence', 0)
+if not stored then
+  -- If the session has an owner whose writes were acknowledged, that must still find out that they are lost.
+  redis.call('HSET', state_key, 'was_missing', 1)
+end
 redis.call('PEXPIRE', state_key, time_to_live)
 return APPLIED
