@@ -13,7 +13,8 @@ use weir_runtime::clock::Clock;
 use weir_store::feed_log::FeedLog;
 use weir_store::folder::FolderStorage;
 use weir_store::{
-    AcquireOutcome, SessionLog, StorageError, StorageWrite, StoredSession, WriteFailures, fail_all,
+    AcquireOutcome, Cluster, SessionLog, SharedSecret, StorageError, StorageWrite, StoredSession,
+    WriteFailures, fail_all,
 };
 
 /// A folder store that successive nodes can share, and whose writes fail as on a full disk while
@@ -62,6 +63,14 @@ impl SessionLog for SharedStorage {
         }
     }
 
+    fn commit_latency(&self) -> Duration {
+        Duration::ZERO
+    }
+
+    fn describe_failure(&self, error: &StorageError) -> String {
+        error.to_string()
+    }
+
     fn roster(
         &mut self,
         tenant: &Tenant,
@@ -76,6 +85,10 @@ impl SessionLog for SharedStorage {
 
     fn sessions(&mut self) -> Result<Vec<SessionId>, StorageError> {
         self.inner.lock().unwrap().sessions()
+    }
+
+    fn acquire_all(&mut self) -> Result<Vec<SessionId>, StorageError> {
+        self.sessions()
     }
 
     fn read(&mut self, session: SessionId) -> Result<Option<StoredSession>, StorageError> {
@@ -94,4 +107,15 @@ impl SessionLog for SharedStorage {
             self.inner.lock().unwrap().acquire(session, from_others)
         }
     }
+
+    fn get_or_init_secret(&mut self, candidate: [u8; 32]) -> Result<SharedSecret, StorageError> {
+        self.inner.lock().unwrap().get_or_init_secret(candidate)
+    }
+
+    fn cluster(&mut self) -> Option<&mut dyn Cluster> {
+        None
+    }
+
+    /// Leaves the folder open for the next node.
+    fn close(&mut self) {}
 }

@@ -7,6 +7,7 @@ use std::process::Command;
 
 use weir_store::folder::FolderStorage;
 
+use crate::support::http::process::STATE_HOME;
 use crate::support::storage::check_contract;
 
 #[test]
@@ -26,6 +27,7 @@ fn errors_never_print_the_store_password() {
         // `--parent 0` is not the real parent process, so the server does not wait for Redis.
         let output = Command::new(env!("CARGO_BIN_EXE_weir"))
             .args(["serve", "--port", "0", "--parent", "0", "--store", address])
+            .env("XDG_STATE_HOME", STATE_HOME)
             .output()
             .unwrap();
         let stderr = String::from_utf8(output.stderr).unwrap();

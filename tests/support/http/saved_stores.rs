@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 use super::client::{Response, get, post_json};
 use crate::support::wait::eventually;
 
-const NAMES: [&str; 4] = ["named", "network", "agents", "follower"];
+pub(crate) const NAMES: [&str; 4] = ["named", "network", "agents", "follower"];
 
 /// The forms in which a store is saved. Each has the same sessions.
 #[derive(Clone, Copy, PartialEq)]

@@ -1,17 +1,16 @@
-//! The ownership rules of a shared store. Redis and the simulated store run the same tests.
+//! The contract of every `Cluster`. Redis and the simulated store run the same tests.
 //!
-//! [`weir_policy::ownership`] states the rules. Rule 1: a change of authority takes effect only once
-//! the replicas have it. Rule 2: a node writes a session only if that extends the stored history.
+//! [`weir_policy::claim`] and [`weir_policy::ownership`] state the rules: a session has one owner per epoch,
+//! nothing counts before the replicas have it, and an owner that finds a durable version missing stops.
 
 use std::ops::{Deref, DerefMut};
 
 use weir_policy::access::Tenant;
-use weir_policy::history::VersionRange;
+use weir_policy::durability::epoch_start;
 use weir_policy::ids::{SessionId, SessionName, SystemVersion};
 use weir_policy::names::{Binding, NameChange, NameKey};
-use weir_policy::ownership::Ownership;
 use weir_store::{
-    AcquireOutcome, Contact, Deletion, LeaseStore, SessionLog, StorageError, StorageWrite,
+    AcquireOutcome, Cluster, Contact, LeaseStore, SessionLog, StorageError, StorageWrite,
     StoredSession,
 };
 
@@ -45,15 +44,19 @@ macro_rules! ownership_tests {
             lease_is_revoked_only_if_its_key_matches,
             nothing_counts_before_a_replica_has_it,
             failed_acquisition_does_not_fence_the_owner_itself,
-            renewal_reports_a_possible_loss_only_without_replicas,
-            owner_reclaims_a_lost_takeover_although_the_store_is_full,
-            repair_yields_to_a_diverged_history_and_names_its_versions,
-            later_epoch_does_not_displace_a_diverged_history,
-            writes_in_doubt_do_not_displace_a_lost_takeover,
-            descendant_wins_in_either_order_after_an_erasure,
-            repeated_deletion_succeeds_although_the_takeover_was_lost,
-            only_a_final_deletion_ends_a_diverged_history,
-            name_of_a_deleted_session_is_not_listed
+            checkpoint_follows_an_unacknowledged_write_whether_or_not_that_has_arrived,
+            renewal_reports_a_failover_and_an_erasure,
+            takeovers_and_a_deletion_by_other_nodes_are_no_loss,
+            erased_session_is_lost_and_not_written_again,
+            session_on_a_stale_replica_is_lost_and_stays_behind_until_it_is_deleted,
+            updates_after_a_lost_takeover_are_a_loss,
+            loss_does_not_stop_a_later_epoch_of_another_node,
+            two_owners_of_one_epoch_both_stop,
+            rollback_without_a_missing_version_is_no_loss,
+            marker_fences_a_first_checkpoint_and_spares_a_stored_session,
+            marker_of_a_missing_session_does_not_hide_its_loss,
+            full_store_permits_takeovers_confirmations_and_deletions,
+            names_of_deleted_and_missing_sessions_are_not_listed
         );
     };
     ($store:ty: $($test:ident),+) => {
@@ -67,6 +70,28 @@ macro_rules! ownership_tests {
 }
 pub(crate) use ownership_tests;
 
+const FENCED: Option<StorageError> = Some(StorageError::Fenced);
+const LOST: Option<StorageError> = Some(StorageError::Lost);
+
+/// A call in which the owner of the first epoch compares its session with the store.
+#[derive(Debug, Clone, Copy)]
+enum Comparison {
+    Update,
+    Checkpoint,
+    Verification,
+    /// The owner restores its evicted session.
+    Acquisition,
+    Release,
+}
+
+const COMPARISONS: [Comparison; 5] = [
+    Comparison::Update,
+    Comparison::Checkpoint,
+    Comparison::Verification,
+    Comparison::Acquisition,
+    Comparison::Release,
+];
+
 /// A process with a lease.
 struct Member {
     storage: Box<dyn SessionLog>,
@@ -77,9 +102,13 @@ struct Member {
 impl Member {
     fn join(store: &mut impl ReplicatedStore, node: u16) -> Self {
         let mut storage = store.open(node);
-        let mut leases = storage.take_leases().unwrap();
-        let contact = leases.renew(None).unwrap().local.contact().unwrap();
+        let mut leases = storage.cluster().unwrap().take_leases().unwrap();
+        let contact = leases.renew().unwrap().local.contact().unwrap();
         Self { storage, leases, contact }
+    }
+
+    fn shared(&mut self) -> &mut dyn Cluster {
+        self.storage.cluster().unwrap()
     }
 
     fn revoke(&mut self, other: &Self) {
@@ -94,7 +123,12 @@ impl Member {
         self.acquire(session(), ALLOW_TAKEOVER).unwrap().acquired().unwrap()
     }
 
-    /// Commits `write`. Like the next two methods, returns the error for the session, or `None` on
+    /// Acquires the session, which no other node may be running.
+    fn restore(&mut self) -> StoredSession {
+        self.acquire(session(), NO_TAKEOVER).unwrap().acquired().unwrap()
+    }
+
+    /// Commits `write`. Like the next three methods, returns the error for the session, or `None` on
     /// success.
     fn write(&mut self, write: StorageWrite) -> Option<StorageError> {
         write_error(&mut *self.storage, write)
@@ -104,14 +138,18 @@ impl Member {
         self.write(update_write(session(), version))
     }
 
-    fn verify(&mut self, ownership: Ownership) -> Option<StorageError> {
-        self.verify_owned(ownership).unwrap().remove(&session())
+    fn verify(&mut self) -> Option<StorageError> {
+        self.shared().verify_owned().unwrap().remove(&session())
     }
 
-    /// Returns the bounds of each range of versions that this process has discarded.
-    fn discarded(&mut self) -> Vec<[u64; 2]> {
-        let bounds = |(_, VersionRange { after, last })| [after.0, last.0];
-        self.take_discarded().into_iter().map(bounds).collect()
+    fn compare(&mut self, comparison: Comparison) -> Option<StorageError> {
+        match comparison {
+            Comparison::Update => self.update(3),
+            Comparison::Checkpoint => self.write(checkpoint_at(3)),
+            Comparison::Verification => self.verify(),
+            Comparison::Acquisition => self.acquire(session(), NO_TAKEOVER).err(),
+            Comparison::Release => self.shared().release(session()).err(),
+        }
     }
 }
 
@@ -133,6 +171,18 @@ fn session() -> SessionId {
     SessionId::from_random_bits(1)
 }
 
+/// Returns a checkpoint of the first epoch, whose record is `[version]`.
+fn checkpoint_at(version: u8) -> StorageWrite {
+    let record = vec![version];
+    let version = SystemVersion(version.into());
+    StorageWrite::Checkpoint { session: session(), epoch: 0, version, record }
+}
+
+/// Returns the records of the updates that have produced `versions`.
+fn records(versions: &[u64]) -> Vec<Vec<u8>> {
+    versions.iter().map(|&version| update_write(session(), version).record().to_vec()).collect()
+}
+
 /// Returns a store and two members. The first owns the session, at version 1.
 fn start_with_session<S: ReplicatedStore>(replicas: u8) -> (S, [Member; 2]) {
     let mut store = S::start(replicas);
@@ -141,15 +191,24 @@ fn start_with_session<S: ReplicatedStore>(replicas: u8) -> (S, [Member; 2]) {
     (store, [first, second])
 }
 
-/// Returns the change that gives the session a name.
-fn bind(name: &str) -> (NameKey, Option<NameChange>) {
-    let key = NameKey { tenant: Tenant::default(), name: SessionName::new(name).unwrap() };
-    let binding = Binding { session: session(), request_digest: 0, is_persistent: true, token: 0 };
-    (key, Some(NameChange::Bind { binding }))
+/// Works like [`start_with_session`], but the store has acknowledged version 2 too, and then lost it.
+fn start_with_stale_store<S: ReplicatedStore>() -> (S, [Member; 2]) {
+    let (mut store, [mut first, second]) = start_with_session::<S>(0);
+    store.stall_replica();
+    assert_eq!(first.update(2), None);
+    store.fail_over();
+    (store, [first, second])
 }
 
-const FENCED: Option<StorageError> = Some(StorageError::Fenced);
-const LOST: Option<StorageError> = Some(StorageError::DataLost);
+fn name_key(name: &str) -> NameKey {
+    NameKey { tenant: Tenant::default(), name: SessionName::new(name).unwrap() }
+}
+
+/// Returns the change that gives a persistent session a name.
+fn bind(name: &str, session: SessionId) -> (NameKey, Option<NameChange>) {
+    let binding = Binding { session, request_digest: 0, is_persistent: true };
+    (name_key(name), Some(NameChange::Bind(binding)))
+}
 
 pub(crate) fn takeover_fences_the_previous_owner<S: ReplicatedStore>() {
     let (mut store, [mut first, mut second]) = start_with_session::<S>(1);
@@ -160,29 +219,30 @@ pub(crate) fn takeover_fences_the_previous_owner<S: ReplicatedStore>() {
 
     second.revoke(&first);
     assert_eq!(second.acquire(session(), NO_TAKEOVER), Ok(AcquireOutcome::RetryLater));
-    let mut orphans = second.orphans(8).unwrap().stored;
+    let mut orphans = second.shared().orphans(8).unwrap();
     orphans.sort_unstable();
     assert_eq!(orphans, [session(), other]);
 
     let stored = second.take_over_from(&first);
-    assert_eq!((stored.epoch, stored.updates), (1, vec![vec![1; 3]]));
-    assert_eq!(second.orphans(8).unwrap().stored, [other]);
+    assert_eq!((stored.epoch, stored.updates), (1, records(&[1])));
+    assert_eq!(second.shared().orphans(8).unwrap(), [other]);
 
     // The first node resumes, and still owns the other session.
     assert_eq!(first.write(update_write(other, 2)), None);
     assert_eq!(first.update(2), FENCED);
-    assert_eq!(first.write(checkpoint_write(session(), 0)), FENCED);
+    assert_eq!(first.write(checkpoint_at(2)), FENCED);
     assert_eq!(first.write(StorageWrite::Delete(session())), FENCED);
-    assert_eq!(second.update(3), None);
-    assert!(!first.leases.renew(None).unwrap().was_held);
-    assert!(first.verify_owned(Ownership::Confirmed).unwrap().is_empty());
-    assert!(first.discarded().is_empty());
+    let version = epoch_start(1) + 3;
+    assert_eq!(second.update(version), None);
+    assert!(!first.leases.renew().unwrap().was_held);
+    assert!(first.shared().verify_owned().unwrap().is_empty());
 
+    // A later process at the owner's address fences the earlier one.
     let mut restarted = Member::join(&mut store, 2);
     assert_eq!(restarted.sessions().unwrap(), [session()]);
-    assert_eq!(restarted.acquire(session(), NO_TAKEOVER), Ok(AcquireOutcome::RetryLater));
-    let stored = restarted.acquire(session(), ALLOW_TAKEOVER).unwrap().acquired().unwrap();
-    assert_eq!((stored.epoch, stored.updates), (2, vec![vec![1; 3], vec![3; 3]]));
+    let stored = restarted.restore();
+    assert_eq!((stored.epoch, stored.updates), (2, records(&[1, version])));
+    assert_eq!(second.update(version + 1), FENCED);
 }
 
 pub(crate) fn only_one_node_takes_a_session_over<S: ReplicatedStore>() {
@@ -200,168 +260,33 @@ pub(crate) fn lease_is_revoked_only_if_its_key_matches<S: ReplicatedStore>() {
     let current = Member::join(&mut store, 1);
 
     other.revoke(&former);
-    assert_eq!(other.leases.renew(None).unwrap().peers[0].key, Some(current.contact.key));
+    assert_eq!(other.leases.renew().unwrap().peers[0].key, Some(current.contact.key));
     other.revoke(&current);
-    assert!(other.leases.renew(None).unwrap().peers.is_empty());
+    assert!(other.leases.renew().unwrap().peers.is_empty());
 }
 
-/// Rule 1.
 pub(crate) fn nothing_counts_before_a_replica_has_it<S: ReplicatedStore>() {
     let (mut store, [mut first, mut second]) = start_with_session::<S>(1);
-    let [deleted, created] = [2, 3].map(SessionId::from_random_bits);
+    let [deleted, created, missing] = [2, 3, 4].map(SessionId::from_random_bits);
     first.commit(&[checkpoint_write(deleted, 0)]).unwrap();
-    let (name, _) = bind("grid");
-    first.names(&[bind("grid")]).unwrap();
+    first.shared().names(&[bind("grid", session())]).unwrap();
 
     store.stall_replica();
-    assert!(first.leases.renew(None).is_err());
-    assert!(first.verify_owned(Ownership::Confirmed).is_err());
+    assert!(first.leases.renew().is_err());
+    assert!(first.shared().verify_owned().is_err());
     assert!(first.commit(&[checkpoint_write(created, 0), StorageWrite::Delete(deleted)]).is_err());
-    assert!(first.names(&[(name.clone(), Some(NameChange::Release(session())))]).is_err());
+    let release = (name_key("grid"), Some(NameChange::Release(session())));
+    assert!(first.shared().names(&[release]).is_err());
+    assert!(first.shared().delete_if_missing(missing).is_err());
     second.revoke(&first);
     assert!(second.acquire(session(), ALLOW_TAKEOVER).is_err());
 
     // All that has counted is still true.
     store.fail_over();
-    assert_eq!(first.verify(Ownership::Confirmed), None);
+    assert!(first.shared().verify_owned().unwrap().is_empty());
     assert_eq!(first.update(2), None);
-    assert!(first.names(&[(name, None)]).unwrap()[0].is_some());
-    assert!(second.history(session()).is_none());
-}
-
-pub(crate) fn renewal_reports_a_possible_loss_only_without_replicas<S: ReplicatedStore>() {
-    for replicas in [0, 1] {
-        let (mut store, [mut first, _]) = start_with_session::<S>(replicas);
-        let before = first.leases.renew(None).unwrap();
-        assert!(!before.may_have_lost_writes);
-
-        store.stall_replica();
-        store.fail_over();
-        let after = first.leases.renew(None).unwrap();
-        assert_ne!(after.run, before.run);
-        assert_eq!((after.may_have_lost_writes, after.was_erased), (replicas == 0, false));
-
-        store.erase();
-        let erased = first.leases.renew(None).unwrap();
-        assert!(erased.may_have_lost_writes);
-        assert!(erased.was_erased);
-    }
-}
-
-pub(crate) fn owner_reclaims_a_lost_takeover_although_the_store_is_full<S: ReplicatedStore>() {
-    let (mut store, [mut former, mut owner]) = start_with_session::<S>(0);
-    store.stall_replica();
-    let epoch = owner.take_over_from(&former).epoch;
-    store.fail_over();
-
-    store.fill();
-    assert_eq!(owner.verify(Ownership::Confirmed), LOST);
-    assert_eq!(former.verify(Ownership::Confirmed), FENCED);
-    assert_eq!(
-        former.acquire(session(), ALLOW_TAKEOVER),
-        Ok(AcquireOutcome::OwnedBy(owner.contact.address))
-    );
-
-    store.make_room();
-    assert_eq!(owner.update(2), LOST);
-    assert_eq!(owner.write(checkpoint_write(session(), epoch)), None);
-}
-
-/// Rule 2, for a node that has lost its own writes.
-pub(crate) fn repair_yields_to_a_diverged_history_and_names_its_versions<S: ReplicatedStore>() {
-    let (mut store, [mut first, mut second]) = start_with_session::<S>(0);
-    store.stall_replica();
-    assert_eq!([first.update(2), first.update(3)], [None, None]);
-    store.fail_over();
-    second.take_over_from(&first);
-    assert_eq!(second.update(7), None);
-
-    assert_eq!(first.verify(Ownership::Confirmed), FENCED);
-    assert_eq!(first.discarded(), [[1, 3]]);
-    let stored = first.take_over_from(&second);
-    assert_eq!(stored.updates, [vec![1; 3], vec![7; 3]]);
-}
-
-/// Rule 2, for a node that has taken a session over on a former primary.
-pub(crate) fn later_epoch_does_not_displace_a_diverged_history<S: ReplicatedStore>() {
-    // A confirmation diverges like an update, because the owner serves reads after it.
-    let continuations: [fn(&mut Member) -> Option<StorageError>; 2] =
-        [|owner| owner.update(2), |owner| owner.verify(Ownership::Confirmed)];
-    for continue_on_new_primary in continuations {
-        let (mut store, [mut owner, mut isolated]) = start_with_session::<S>(0);
-        store.stall_replica();
-        let epoch = isolated.take_over_from(&owner).epoch;
-        assert_eq!(isolated.update(9), None);
-        assert_eq!(isolated.verify(Ownership::Confirmed), None);
-
-        store.fail_over();
-        assert_eq!(continue_on_new_primary(&mut owner), None);
-        assert_eq!(isolated.write(checkpoint_write(session(), epoch)), FENCED);
-        assert_eq!(isolated.discarded(), [[1, 9]]);
-        assert_eq!(owner.update(3), None);
-    }
-}
-
-pub(crate) fn writes_in_doubt_do_not_displace_a_lost_takeover<S: ReplicatedStore>() {
-    let (mut store, [mut former, mut owner]) = start_with_session::<S>(0);
-    store.stall_replica();
-    let epoch = owner.take_over_from(&former).epoch;
-    store.fail_over();
-
-    assert_eq!(former.verify(Ownership::InDoubt), None);
-    former.commit_as(&[checkpoint_write(session(), 0)], Ownership::InDoubt).unwrap();
-    assert_eq!(owner.write(checkpoint_write(session(), epoch)), None);
-    assert_eq!(former.verify(Ownership::Confirmed), FENCED);
-}
-
-pub(crate) fn descendant_wins_in_either_order_after_an_erasure<S: ReplicatedStore>() {
-    for is_former_first in [true, false] {
-        let (mut store, [mut former, mut owner]) = start_with_session::<S>(0);
-        owner.take_over_from(&former);
-        store.erase();
-
-        if is_former_first {
-            assert_eq!(former.verify(Ownership::InDoubt), LOST);
-        }
-        assert_eq!(owner.verify(Ownership::InDoubt), LOST);
-        assert_eq!(former.verify(Ownership::InDoubt), FENCED);
-    }
-}
-
-fn delete_again(deletion: Deletion) -> StorageWrite {
-    StorageWrite::DeleteAgain { session: session(), deletion }
-}
-
-pub(crate) fn repeated_deletion_succeeds_although_the_takeover_was_lost<S: ReplicatedStore>() {
-    let (mut store, [mut first, mut second]) = start_with_session::<S>(0);
-    store.stall_replica();
-    second.take_over_from(&first);
-    let history = second.history(session()).cloned();
-    assert_eq!(second.write(StorageWrite::Delete(session())), None);
-    store.fail_over();
-
-    assert_eq!(second.write(delete_again(Deletion::default())), FENCED);
-    assert_eq!(second.write(delete_again(Deletion { history, is_final: false })), None);
-    assert_eq!(first.update(2), FENCED);
-    assert_eq!(first.acquire(session(), ALLOW_TAKEOVER), Ok(AcquireOutcome::Missing));
-}
-
-pub(crate) fn only_a_final_deletion_ends_a_diverged_history<S: ReplicatedStore>() {
-    let (mut store, [mut first, mut second]) = start_with_session::<S>(0);
-    store.stall_replica();
-    let history = first.history(session()).cloned();
-    assert_eq!(first.write(StorageWrite::Delete(session())), None);
-    store.fail_over();
-    second.take_over_from(&first);
-
-    let expiry = Deletion { history: history.clone(), is_final: false };
-    assert_eq!(first.write(delete_again(expiry)), FENCED);
-    assert_eq!(second.update(2), None);
-
-    assert_eq!(first.write(delete_again(Deletion { history, is_final: true })), None);
-    assert_eq!(second.verify(Ownership::Confirmed), FENCED);
-    let discarded = VersionRange { after: SystemVersion(1), last: SystemVersion(2) };
-    assert_eq!(second.take_discarded(), [(session(), discarded)]);
+    assert!(first.shared().peek_name(&name_key("grid")).unwrap().is_some());
+    assert_eq!(second.update(epoch_start(1) + 1), FENCED);
 }
 
 pub(crate) fn failed_acquisition_does_not_fence_the_owner_itself<S: ReplicatedStore>() {
@@ -370,20 +295,226 @@ pub(crate) fn failed_acquisition_does_not_fence_the_owner_itself<S: ReplicatedSt
     assert!(owner.acquire(session(), NO_TAKEOVER).is_err());
     store.resume_replica();
 
-    assert_eq!(owner.verify(Ownership::Confirmed), None);
-    assert_eq!(owner.verify(Ownership::Confirmed), None);
+    assert_eq!(owner.verify(), None);
     assert_eq!(owner.sessions().unwrap(), [session()]);
-    let stored = owner.acquire(session(), NO_TAKEOVER).unwrap().acquired().unwrap();
-    assert_eq!(stored.updates, [vec![1; 3]]);
+    assert_eq!(owner.restore().updates, records(&[1]));
 }
 
-pub(crate) fn name_of_a_deleted_session_is_not_listed<S: ReplicatedStore>() {
+pub(crate) fn checkpoint_follows_an_unacknowledged_write_whether_or_not_that_has_arrived<
+    S: ReplicatedStore,
+>() {
+    for has_arrived in [true, false] {
+        let (mut store, [mut owner, _]) = start_with_session::<S>(1);
+        store.stall_replica();
+        assert!(owner.update(2).is_some_and(|error| !error.ends_ownership()));
+        if has_arrived {
+            store.resume_replica();
+        } else {
+            store.fail_over();
+            // This would leave a gap.
+            assert_eq!(owner.update(3), Some(StorageError::NeedsCheckpoint));
+        }
+
+        assert_eq!(owner.verify(), None);
+        assert_eq!([owner.write(checkpoint_at(3)), owner.update(4)], [None, None]);
+        let stored = owner.restore();
+        assert_eq!((stored.checkpoint, stored.updates), (vec![3], records(&[4])));
+        assert!(!stored.is_behind);
+    }
+}
+
+pub(crate) fn renewal_reports_a_failover_and_an_erasure<S: ReplicatedStore>() {
+    let (mut store, [mut member, _]) = start_with_session::<S>(1);
+    let mut renew = || {
+        let renewal = member.leases.renew().unwrap();
+        (renewal.has_store_changed, renewal.was_held, renewal.was_erased)
+    };
+    assert_eq!(renew(), (false, true, false));
+
+    store.stall_replica();
+    store.fail_over();
+    assert_eq!(renew(), (true, true, false));
+
+    store.erase();
+    assert_eq!(renew(), (true, false, true));
+}
+
+pub(crate) fn takeovers_and_a_deletion_by_other_nodes_are_no_loss<S: ReplicatedStore>() {
+    for comparison in COMPARISONS {
+        let (mut store, [mut first, mut second]) = start_with_session::<S>(1);
+        let mut third = Member::join(&mut store, 3);
+        second.take_over_from(&first);
+        assert_eq!(second.update(epoch_start(1) + 1), None);
+        third.take_over_from(&second);
+        assert_eq!(third.update(epoch_start(2) + 1), None);
+
+        let expected = match comparison {
+            Comparison::Update | Comparison::Checkpoint | Comparison::Verification => FENCED,
+            Comparison::Acquisition | Comparison::Release => None,
+        };
+        assert_eq!(first.compare(comparison), expected, "{comparison:?}");
+        assert_eq!(third.write(StorageWrite::Delete(session())), None);
+        assert_eq!(second.verify(), FENCED);
+    }
+}
+
+pub(crate) fn erased_session_is_lost_and_not_written_again<S: ReplicatedStore>() {
+    for comparison in COMPARISONS {
+        let (mut store, [mut owner, mut other]) = start_with_session::<S>(1);
+        store.erase();
+        assert_eq!(owner.compare(comparison), LOST, "{comparison:?}");
+
+        // The loss is reported once.
+        assert_eq!([owner.verify(), owner.update(4)], [None, FENCED]);
+        assert_eq!(owner.acquire(session(), ALLOW_TAKEOVER), Ok(AcquireOutcome::Missing));
+        assert_eq!(other.shared().all_sessions(), Ok(vec![]));
+    }
+}
+
+pub(crate) fn session_on_a_stale_replica_is_lost_and_stays_behind_until_it_is_deleted<
+    S: ReplicatedStore,
+>() {
+    for comparison in COMPARISONS {
+        let (_store, [mut owner, mut other]) = start_with_stale_store::<S>();
+        assert_eq!(owner.compare(comparison), LOST, "{comparison:?}");
+        assert_eq!([owner.verify(), owner.update(4)], [None, FENCED]);
+
+        let read = other.read(session()).unwrap().unwrap();
+        let acquired = other.restore();
+        other.shared().release(session()).unwrap();
+        for stored in [read, acquired, owner.restore()] {
+            assert!(stored.is_behind, "{comparison:?}");
+            assert_eq!((stored.checkpoint, stored.updates), (vec![9; 4], records(&[1])));
+        }
+
+        assert_eq!(owner.write(StorageWrite::Delete(session())), None);
+        assert_eq!(other.read(session()), Ok(None));
+    }
+}
+
+pub(crate) fn updates_after_a_lost_takeover_are_a_loss<S: ReplicatedStore>() {
+    let (mut store, [mut former, mut owner]) = start_with_session::<S>(0);
+    store.stall_replica();
+    owner.take_over_from(&former);
+    assert_eq!(owner.update(epoch_start(1) + 1), None);
+    store.fail_over();
+
+    assert_eq!(owner.verify(), LOST);
+    // The store had the former owner as the current one, who must not continue from the older state.
+    assert!(former.update(2).is_some_and(|error| error.ends_ownership()));
+    let stored = former.restore();
+    assert_eq!((stored.is_behind, stored.updates), (true, records(&[1])));
+}
+
+pub(crate) fn loss_does_not_stop_a_later_epoch_of_another_node<S: ReplicatedStore>() {
+    for comparison in COMPARISONS {
+        let (_store, [mut first, mut second]) = start_with_stale_store::<S>();
+        second.take_over_from(&first);
+        let versions = [1, epoch_start(1) + 7, epoch_start(1) + 8];
+        assert_eq!(second.update(versions[1]), None);
+
+        // The stored version is later than the lost one, but does not contain it.
+        assert_eq!(first.compare(comparison), LOST, "{comparison:?}");
+        assert_eq!(second.update(versions[2]), None);
+        let stored = second.restore();
+        assert_eq!((stored.is_behind, stored.updates), (false, records(&versions)));
+    }
+}
+
+pub(crate) fn two_owners_of_one_epoch_both_stop<S: ReplicatedStore>() {
+    let (mut store, [first, mut second]) = start_with_session::<S>(0);
+    let mut third = Member::join(&mut store, 3);
+    let version = epoch_start(1) + 1;
+    store.stall_replica();
+    second.take_over_from(&first);
+    assert_eq!(second.update(version), None);
+    store.fail_over();
+    third.take_over_from(&first);
+    assert_eq!(third.update(version), None);
+
+    assert_eq!([second.update(version + 1), third.update(version + 1)], [LOST, LOST]);
+    assert!(second.restore().is_behind);
+}
+
+pub(crate) fn rollback_without_a_missing_version_is_no_loss<S: ReplicatedStore>() {
+    // The store loses a takeover.
+    let (mut store, [mut first, mut second]) = start_with_session::<S>(0);
+    store.stall_replica();
+    second.take_over_from(&first);
+    store.fail_over();
+    assert_eq!([second.verify(), first.verify(), first.update(2)], [FENCED, None, None]);
+
+    // The store loses a checkpoint of the version that it has.
+    let (mut store, [mut owner, _]) = start_with_session::<S>(0);
+    store.stall_replica();
+    assert_eq!(owner.write(checkpoint_at(1)), None);
+    store.fail_over();
+    assert_eq!(owner.verify(), FENCED);
+    let stored = owner.restore();
+    assert_eq!((stored.is_behind, stored.updates), (false, records(&[1])));
+}
+
+pub(crate) fn marker_fences_a_first_checkpoint_and_spares_a_stored_session<S: ReplicatedStore>() {
+    let (_store, [mut creator, mut other]) = start_with_session::<S>(1);
+    let late = SessionId::from_random_bits(2);
+    for _ in 0..2 {
+        assert_eq!(other.shared().delete_if_missing(late), Ok(true));
+    }
+    assert_eq!(creator.write(checkpoint_write(late, 0)), FENCED);
+    assert_eq!(other.acquire(late, ALLOW_TAKEOVER), Ok(AcquireOutcome::Missing));
+
+    other.revoke(&creator);
+    for member in [&mut creator, &mut other] {
+        assert_eq!(member.shared().delete_if_missing(session()), Ok(false));
+    }
+    creator.shared().release(session()).unwrap();
+    assert_eq!(other.shared().delete_if_missing(session()), Ok(false));
+    assert_eq!(other.restore().updates, records(&[1]));
+}
+
+pub(crate) fn marker_of_a_missing_session_does_not_hide_its_loss<S: ReplicatedStore>() {
+    let (mut store, [mut owner, mut other]) = start_with_session::<S>(1);
+    store.erase();
+    for _ in 0..2 {
+        assert_eq!(other.shared().delete_if_missing(session()), Ok(true));
+    }
+    assert_eq!(owner.verify(), LOST);
+}
+
+pub(crate) fn full_store_permits_takeovers_confirmations_and_deletions<S: ReplicatedStore>() {
+    let (mut store, [mut first, mut second]) = start_with_session::<S>(1);
+    let [created, missing] = [2, 3].map(SessionId::from_random_bits);
+    store.fill();
+    assert_eq!(first.update(2), Some(StorageError::Full));
+    assert_eq!(second.write(checkpoint_write(created, 0)), Some(StorageError::Full));
+
+    assert!(first.leases.renew().unwrap().is_full);
+    assert_eq!(first.verify(), None);
+    assert_eq!(second.take_over_from(&first).updates, records(&[1]));
+    assert_eq!([first.verify(), second.verify()], [FENCED, None]);
+    assert_eq!(second.write(StorageWrite::Delete(session())), None);
+    assert_eq!(second.shared().delete_if_missing(missing), Ok(true));
+
+    store.make_room();
+    assert_eq!(second.write(checkpoint_write(created, 0)), None);
+    assert_eq!(first.shared().all_sessions(), Ok(vec![created]));
+}
+
+pub(crate) fn names_of_deleted_and_missing_sessions_are_not_listed<S: ReplicatedStore>() {
     let (_store, [mut first, mut second]) = start_with_session::<S>(1);
-    let (name, _) = bind("grid");
-    first.names(&[bind("grid")]).unwrap();
-    assert_eq!(second.persistent_names(&name.tenant).unwrap().len(), 1);
+    let created = SessionId::from_random_bits(2);
+    first.shared().names(&[bind("grid", session()), bind("new", created)]).unwrap();
+    let mut listed = || {
+        let names = second.shared().persistent_names(&Tenant::default()).unwrap();
+        Vec::from_iter(names.into_iter().map(|(_, binding)| binding.session))
+    };
+    assert_eq!(listed(), [session()]);
 
     assert_eq!(first.write(StorageWrite::Delete(session())), None);
-    assert_eq!(second.persistent_names(&name.tenant).unwrap(), []);
-    assert_eq!(second.names(&[(name, None)]).unwrap(), [None]);
+    assert_eq!(listed(), []);
+    assert_eq!(first.shared().peek_name(&name_key("grid")), Ok(None));
+
+    // The listing has left the name of the session that was still being created.
+    assert_eq!(first.write(checkpoint_write(created, 0)), None);
+    assert_eq!(listed(), [created]);
 }

@@ -9,7 +9,11 @@ use weir_store::layout::{FOLDER_LAYOUTS, REDIS_LAYOUTS};
 
 use crate::http::swarm::node::{LONG_LEASE, Node};
 use crate::support::http::client::{get, post_json, request};
-use crate::support::http::saved_stores::{Saved, assert_continues, assert_has_contents, format_16};
+use crate::support::http::names::{create, delete, list_names, persistent};
+use crate::support::http::process::STATE_HOME;
+use crate::support::http::saved_stores::{
+    NAMES, Saved, assert_continues, assert_has_contents, format_16,
+};
 use crate::support::http::upgrades::{assert_names_both_formats, future_record};
 use crate::support::redis::Redis;
 
@@ -23,9 +27,18 @@ fn redis_of_format_16_opens_whole() {
     redis.command(&["CONFIG", "SET", "appendonly", "yes"]);
 
     let node = Node::start(&redis, "");
+    let listed = list_names(node.address, 10);
+    assert!(NAMES.iter().all(|name| listed.contains(&name.to_string())), "{listed:?}");
     assert_has_contents(node.address, Saved::Redis);
     assert_continues(node.address);
     assert_ne!(redis.command(&["GET", "weir:format"]).trim(), "16");
+
+    // A saved name is taken until its session is deleted.
+    let create_another = || create(node.address, "named", 1, persistent()).status;
+    assert_eq!(
+        [create_another(), delete(node.address, "named"), create_another()],
+        [409, 204, 201]
+    );
 }
 
 #[test]
@@ -35,7 +48,11 @@ fn store_is_not_upgraded_while_a_node_of_the_earlier_version_runs() {
     redis.command(&["SET", "weir:format", "16"]);
 
     let arguments = ["serve", "--port", "0", "--parent", "0", "--store", &redis.address()];
-    let output = Command::new(env!("CARGO_BIN_EXE_weir")).args(arguments).output().unwrap();
+    let output = Command::new(env!("CARGO_BIN_EXE_weir"))
+        .args(arguments)
+        .env("XDG_STATE_HOME", STATE_HOME)
+        .output()
+        .unwrap();
     assert_eq!(output.status.code(), Some(2));
     assert_eq!(redis.command(&["GET", "weir:format"]).trim(), "16");
 }
@@ -50,7 +67,11 @@ fn server_marks_its_store_and_refuses_one_of_another_format() {
         [redis.address(), folder.path().display().to_string()].map(|store| {
             // PID 0 is not the server's parent, so the server exits as soon as it is listening.
             let arguments = ["serve", "--port", "0", "--parent", "0", "--store", &store];
-            Command::new(env!("CARGO_BIN_EXE_weir")).args(arguments).output().unwrap()
+            Command::new(env!("CARGO_BIN_EXE_weir"))
+                .args(arguments)
+                .env("XDG_STATE_HOME", STATE_HOME)
+                .output()
+                .unwrap()
         })
     };
     let formats = || {

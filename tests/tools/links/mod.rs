@@ -14,7 +14,7 @@ use weir_runtime::links::tls::TlsLinks;
 use weir_runtime::links::{ByteStream, Links};
 use weir_session::error::NodeError;
 use weir_session::query::{GetStatus, Query, QueryResult, ReadSolution, Unknowns};
-use weir_store::SessionLog;
+use weir_store::Cluster;
 use weir_store::redis::{NodeIdentity, RedisStorage};
 use weir_swarm::chunk::{ChunkKind, ChunkReader, MAX_CHUNK_BYTES, MAX_MESSAGE_BYTES, write_chunk};
 use weir_swarm::message::{
@@ -64,11 +64,11 @@ impl Fixture {
             lease: hour,
             key: peer.key(),
         };
-        let mut storage = RedisStorage::open(&redis.address(), hour, identity).unwrap();
+        let mut storage =
+            RedisStorage::open(&redis.address(), hour, identity, redis.recovery_dir()).unwrap();
         let mut lease = storage.take_leases().unwrap();
-        let node_lease = eventually("the node has a lease", || {
-            lease.renew(None).unwrap().peers.into_iter().next()
-        });
+        let node_lease =
+            eventually("the node has a lease", || lease.renew().unwrap().peers.into_iter().next());
         Self { node, node_key: node_lease.key.unwrap(), peer, redis }
     }
 

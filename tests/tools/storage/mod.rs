@@ -3,7 +3,7 @@
 mod feeds;
 mod ownership;
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -11,13 +11,14 @@ use std::time::Duration;
 use weir_policy::access::Tenant;
 use weir_policy::ids::{PublicKey, SessionId, SessionName, SystemVersion};
 use weir_policy::names::{Binding, NameChange, NameKey, NameTable};
-use weir_policy::ownership::Ownership;
 use weir_runtime::clock::Clock;
 use weir_store::redis::{NodeIdentity, RedisStorage};
-use weir_store::{AcquireOutcome, SessionLog, StorageError, StorageWrite};
+use weir_store::{AcquireOutcome, Cluster, SessionLog, StorageError, StorageWrite};
 
+use crate::http::swarm::node::reserve_port;
 use crate::http::swarm::proxy::{PartitionMode, Proxy};
 use crate::support::TestRng;
+use crate::support::http::process::STATE_HOME;
 use crate::support::redis::Redis;
 use crate::support::storage::feeds::check_feed_contract;
 use crate::support::storage::{
@@ -46,9 +47,13 @@ fn identity(port: u16, run: u64) -> NodeIdentity {
     }
 }
 
+/// Opens the store at `url`. These tests save no copy of a session, so they need no folder for that.
+fn try_open(url: &str, identity: NodeIdentity) -> Result<RedisStorage, StorageError> {
+    RedisStorage::open(url, HOUR, identity, PathBuf::new())
+}
+
 fn open_storage(redis: &Redis, port: u16, run: u64) -> RedisStorage {
-    RedisStorage::open(&format!("{}?replicas=0", redis.address()), HOUR, identity(port, run))
-        .unwrap()
+    try_open(&format!("{}?replicas=0", redis.address()), identity(port, run)).unwrap()
 }
 
 #[test]
@@ -81,7 +86,9 @@ fn redis_reconnects_and_sessions_do_not_expire() {
     assert_eq!((stored.checkpoint, stored.updates), (vec![9; 4], vec![vec![2; 3]]));
 
     let short_ttl = Duration::from_millis(1);
-    let mut storage = RedisStorage::open(&redis.address(), short_ttl, identity(2, 1)).unwrap();
+    let mut storage =
+        RedisStorage::open(&redis.address(), short_ttl, identity(2, 1), redis.recovery_dir())
+            .unwrap();
     let session = SessionId::from_random_bits(2);
     storage.commit(&[checkpoint_write(session, 0)]).unwrap();
     assert_eq!(redis.command(&["PTTL", &Redis::session_key(&session.to_string())]).trim(), "-1");
@@ -106,7 +113,7 @@ fn deletion_leaves_only_a_small_marker_that_expires() {
         storage.commit(&[StorageWrite::Delete(session)]).unwrap();
     }
     assert_eq!(redis.command(&["KEYS", "weir:[so]*"]).trim(), key);
-    assert_eq!(redis.command(&["HGET", &key, "owner"]), "ended\n");
+    assert_eq!(redis.command(&["HGET", &key, "owner"]), "deleted\n");
     assert!(redis.command(&["HVALS", &key]).len() < 50);
     assert!(redis.command(&["PTTL", &key]).trim().parse::<i64>().unwrap() > 0);
     assert_eq!(write_error(&mut storage, checkpoint_write(session, 0)), Some(StorageError::Fenced));
@@ -126,7 +133,7 @@ fn hints_that_a_failover_has_brought_back_are_removed() {
         || redis.command(&["SADD", HINTS, &deleted.to_string(), &moved.to_string()]);
 
     add_stale_hints();
-    assert!(storage.verify_owned(Ownership::Confirmed).unwrap().is_empty());
+    assert!(storage.verify_owned().unwrap().is_empty());
     assert_eq!(redis.command(&["SMEMBERS", HINTS]).trim(), held.to_string());
 
     add_stale_hints();
@@ -159,34 +166,13 @@ fn large_write_is_invisible_until_it_is_complete() {
 }
 
 #[test]
-fn settings_that_can_lose_acknowledged_writes_cause_a_warning() {
-    let redis = Redis::start();
-    let warnings = |query| {
-        let storage = RedisStorage::open(&(redis.address() + query), HOUR, identity(1, 1));
-        let mut leases = storage.unwrap().take_leases().unwrap();
-        leases.renew(None).unwrap().warnings.concat()
-    };
-    let mut running = open_storage(&redis, 2, 1).take_leases().unwrap();
-    assert_eq!(warnings(""), "");
-
-    let _replica = redis.start_replica();
-    assert!(running.renew(None).unwrap().warnings.concat().contains("no majority"));
-    assert!(warnings("").contains("?replicas"));
-    assert!(warnings("?replicas=1").is_empty());
-    for [enabled, policy] in [["yes", "everysec"], ["no", "always"]] {
-        redis.command(&["CONFIG", "SET", "appendonly", enabled, "appendfsync", policy]);
-        assert!(warnings("?replicas=1").contains("appendfsync always"));
-    }
-}
-
-#[test]
 fn mistakes_in_a_sentinel_url_are_explained() {
     let sentinel = Redis::start().start_sentinel(0);
     let misspelled = format!("redis+sentinel://{}/mian?replicas=0", sentinel.socket());
 
     for (url, hint) in [(sentinel.address(), "redis+sentinel://"), (misspelled, "SENTINEL MASTERS")]
     {
-        let error = RedisStorage::open(&url, HOUR, identity(1, 1)).err().unwrap();
+        let error = try_open(&url, identity(1, 1)).err().unwrap();
         assert!(error.to_string().contains(hint) && !error.is_partitioned(), "{error}");
     }
 }
@@ -194,11 +180,11 @@ fn mistakes_in_a_sentinel_url_are_explained() {
 #[test]
 fn write_to_a_redis_cluster_waits_for_the_replicas_of_its_primary() {
     let servers = Redis::start_cluster(Some(1));
-    let error = RedisStorage::open(&servers[0].address(), HOUR, identity(1, 1)).err().unwrap();
+    let error = try_open(&servers[0].address(), identity(1, 1)).err().unwrap();
     assert!(error.to_string().contains("`?replicas=1`") && !error.is_partitioned(), "{error}");
 
     let url = format!("{}?replicas=1", servers[0].address());
-    let mut storage = RedisStorage::open(&url, HOUR, identity(1, 1)).unwrap();
+    let mut storage = try_open(&url, identity(1, 1)).unwrap();
 
     // Only the second primary, which has the leases, has a replica.
     for is_replicated in [true, false] {
@@ -215,11 +201,11 @@ fn write_to_a_redis_cluster_waits_for_the_replicas_of_its_primary() {
 
     // The key that makes a write wait must not be that of a name.
     let session = SessionId::from_random_bits(1);
-    let binding = Binding { session, request_digest: 0, is_persistent: false, token: 0 };
+    let binding = Binding { session, request_digest: 0, is_persistent: false };
     let bind = |tenant: u8| {
         let name = SessionName::new("wait").unwrap();
         let key = NameKey { tenant: Tenant::new(&tenant.to_string()), name };
-        let change = NameChange::Bind { binding };
+        let change = NameChange::Bind(binding);
         storage.names(&[(key.clone(), Some(change))]).is_ok().then_some(key)
     };
     let key = (0..=u8::MAX).find_map(bind).unwrap();
@@ -230,20 +216,20 @@ fn write_to_a_redis_cluster_waits_for_the_replicas_of_its_primary() {
 }
 
 #[test]
-fn all_nodes_see_a_new_run_after_any_shard_fails_over_or_is_erased() {
+fn renewal_reports_that_any_shard_has_failed_over_or_was_erased() {
     let servers = Redis::start_cluster(Some(0));
-    let open = |port| open_storage(&servers[1], port, 1).take_leases().unwrap();
-    let mut leases = open(1);
-    let mut previous = leases.renew(None).unwrap().run;
+    let storage = try_open(&servers[1].unchecked_address(), identity(1, 1));
+    let mut leases = storage.unwrap().take_leases().unwrap();
     // The former primary keeps running as a replica.
     let faults: [(usize, &[&str]); 4] =
         [(0, &["FLUSHALL"]), (1, &["FLUSHALL"]), (2, &["FLUSHALL"]), (3, &["CLUSTER", "FAILOVER"])];
     for (server, command) in faults {
+        eventually("nothing changes", || (!leases.renew().ok()?.has_store_changed).then_some(()));
         assert_eq!(servers[server].command(command), "OK\n");
-        previous = eventually("an old and a new node agree on a new run", || {
-            let run = leases.renew(None).ok()?.run;
-            (run != previous && open(2).renew(None).ok()?.run == run).then_some(run)
+        let renewal = eventually("the change is noticed", || {
+            leases.renew().ok().filter(|renewal| renewal.has_store_changed)
         });
+        assert_eq!(renewal.was_erased, command == ["FLUSHALL"]);
     }
 }
 
@@ -263,39 +249,21 @@ fn sessions_of_all_shards_are_listed_without_the_sets_of_their_owners() {
 }
 
 #[test]
-fn later_binding_wins_in_redis_as_in_the_model_and_replaces_a_malformed_one() {
+fn names_in_redis_behave_like_the_model() {
     let redis = Redis::start();
     let mut storage = open_storage(&redis, 1, 1);
     let mut model = NameTable::default();
     let key = NameKey { tenant: Tenant::default(), name: SessionName::new("grid").unwrap() };
     let mut rng = TestRng::seeded(1);
-    let mut apply = |change| storage.names(&[(key.clone(), Some(change))]).unwrap()[0];
-    let binding = |number: usize, token: usize| Binding {
-        session: SessionId::from_random_bits(number as u128),
-        request_digest: number as u128,
-        is_persistent: number == 0,
-        token: token as u64,
-    };
 
     for _ in 0..300 {
-        let binding = binding(rng.below(3), rng.below(4));
-        let change = match rng.below(5) {
-            0 => NameChange::Bind { binding },
-            1 | 2 => NameChange::Rebind(binding),
-            _ => NameChange::Release(binding.session),
-        };
-        let found = apply(change);
-        assert_eq!(found, model.apply(&key, Some(change), found.map_or(0, |bound| bound.token)));
-    }
-
-    let latest = binding(1, 1 << 52);
-    apply(NameChange::Rebind(latest));
-    let stored = redis.command(&["KEYS", "weir:names:*:grid"]);
-    for (change, expected) in
-        [(NameChange::Rebind(latest), Some(latest)), (NameChange::Release(latest.session), None)]
-    {
-        redis.command(&["SET", stored.trim(), "damaged"]);
-        assert_eq!(apply(change), expected);
+        let number = rng.below(3) as u128;
+        let session = SessionId::from_random_bits(number);
+        let binding = Binding { session, request_digest: number, is_persistent: number == 0 };
+        let changes =
+            [NameChange::Bind(binding), NameChange::Renew(binding), NameChange::Release(session)];
+        let change = changes.get(rng.below(4)).copied();
+        assert_eq!(storage.names(&[(key.clone(), change)]), Ok(vec![model.apply(&key, change)]));
     }
 }
 
@@ -305,7 +273,7 @@ fn silent_request_moves_to_the_new_primary_with_the_other_connections() {
     let promoted = Redis::start();
     let proxy = Proxy::start(([127, 0, 0, 1], 0).into(), former.socket());
     let url = format!("redis://{},{}", proxy.address(), promoted.socket());
-    let mut storage = RedisStorage::open(&url, HOUR, identity(1, 1)).unwrap();
+    let mut storage = try_open(&url, identity(1, 1)).unwrap();
     let mut feeds = storage.feeds(&Clock::system(), HOUR);
     let session = SessionId::from_random_bits(1);
     let has_session = |redis: &Redis| {
@@ -323,26 +291,16 @@ fn silent_request_moves_to_the_new_primary_with_the_other_connections() {
     assert!(has_session(&promoted));
 }
 
-/// Returns two nodes with leases, and a stored session that a third one has released.
-fn released_session(redis: &Redis) -> ([RedisStorage; 2], SessionId) {
-    let mut first = open_storage(redis, 1, 1);
+#[test]
+fn released_session_is_listed_for_a_backup_and_needs_no_takeover() {
+    let redis = Redis::start();
+    let [mut first, mut node] = [1, 2].map(|port| open_storage(&redis, port, 1));
     let session = SessionId::from_random_bits(1);
     first.commit(&[checkpoint_write(session, 0)]).unwrap();
     first.release(session).unwrap();
-    let open = |port| {
-        let identity = NodeIdentity { lease: HOUR, ..identity(port, 2) };
-        RedisStorage::open(&redis.address(), HOUR, identity).unwrap()
-    };
-    ([2, 3].map(open), session)
-}
 
-#[test]
-fn released_session_is_listed_for_a_backup_and_needs_a_takeover() {
-    let redis = Redis::start();
-    let ([mut node, _], session) = released_session(&redis);
     assert_eq!(node.all_sessions(), Ok(vec![session]));
-    assert_eq!(node.acquire(session, NO_TAKEOVER), Ok(AcquireOutcome::RetryLater));
-    assert!(node.acquire(session, ALLOW_TAKEOVER).unwrap().acquired().is_some());
+    assert!(node.acquire(session, NO_TAKEOVER).unwrap().acquired().is_some());
     assert_eq!(redis.command(&["EXISTS", "weir:owned:none"]).trim(), "0");
 }
 
@@ -361,8 +319,8 @@ fn nodes_share_a_secret_that_survives_data_loss() {
     redis.command(&["FLUSHALL"]);
     // This node starts before a running one has stored the secret again.
     let (early, mut early_leases) = start(3);
-    assert!(first_leases.renew(None).unwrap().was_erased);
-    early_leases.renew(None).unwrap();
+    assert!(first_leases.renew().unwrap().was_erased);
+    early_leases.renew().unwrap();
     let (late, _) = start(4);
     assert_eq!([first.get(), early.get(), late.get()], [[1; 32]; 3]);
 }
@@ -381,7 +339,7 @@ fn concurrent_takeover_has_one_winner() {
                 let mut storage = open_storage(redis, port, 1);
                 let mut leases = storage.take_leases().unwrap();
                 loop {
-                    leases.renew(None).unwrap();
+                    leases.renew().unwrap();
                     match storage.acquire(session, ALLOW_TAKEOVER).unwrap() {
                         AcquireOutcome::Acquired(stored) => {
                             is_acquired.store(true, Ordering::Relaxed);
@@ -402,30 +360,63 @@ fn concurrent_takeover_has_one_winner() {
 }
 
 #[test]
-fn redis_data_loss_is_detected() {
+fn log_with_missing_parts_is_lost_and_has_no_records() {
     let redis = Redis::start();
     let mut storage = open_storage(&redis, 1, 1);
-    let session = SessionId::from_random_bits(1);
-    let key = Redis::session_key(&session.to_string());
-    let log = format!("{key}:log");
-    for (command, expected) in [
-        (vec!["FLUSHALL"], Some(StorageError::DataLost)),
-        // A rollback of the last write, and an eviction.
-        (vec!["HINCRBY", &key, "sequence", "-1"], Some(StorageError::DataLost)),
-        (vec!["DEL", &log], Some(StorageError::DataLost)),
-        (vec!["PING"], None),
-    ] {
-        storage.commit(&[checkpoint_write(session, 0), update_write(session, 1)]).unwrap();
-        redis.command(&command);
-
-        let found = storage.verify_owned(Ownership::Confirmed).unwrap().remove(&session);
-        assert_eq!(
-            (found, write_error(&mut storage, update_write(session, 2))),
-            (expected.clone(), expected),
-            "{command:?}"
-        );
-        assert_eq!(redis.command(&["EXISTS", "weir:format"]), "1\n");
+    let sessions = [1, 2].map(SessionId::from_random_bits);
+    for session in sessions {
+        storage.commit(&[checkpoint_write(session, 0)]).unwrap();
+        storage.commit(&[update_write(session, 1)]).unwrap();
     }
+    let [missing, truncated] = sessions.map(|id| Redis::session_key(&id.to_string()) + ":log");
+    redis.command(&["DEL", &missing]);
+    redis.command(&["RPOP", &truncated]);
+
+    for session in sessions {
+        assert_eq!(write_error(&mut storage, update_write(session, 2)), Some(StorageError::Lost));
+        let stored = storage.acquire(session, NO_TAKEOVER).unwrap().acquired().unwrap();
+        assert_eq!((stored.checkpoint, stored.updates), (vec![], vec![]));
+    }
+}
+
+#[test]
+fn verification_marks_an_erased_store_with_its_format_again() {
+    let redis = Redis::start();
+    let mut storage = open_storage(&redis, 1, 1);
+    redis.command(&["FLUSHALL"]);
+    storage.verify_owned().unwrap();
+    assert_eq!(redis.command(&["EXISTS", "weir:format"]), "1\n");
+}
+
+#[test]
+fn former_primary_that_lacks_later_writes_is_no_evidence_of_a_loss() {
+    let primary = Redis::start();
+    let [former, _replica] = [(); 2].map(|()| primary.start_replica());
+    let port = reserve_port();
+    let address = port.local_addr().unwrap().as_socket().unwrap();
+    let proxy = Proxy::start(address, primary.socket());
+    let mut storage = try_open(&format!("redis://{address}?replicas=1"), identity(1, 1)).unwrap();
+    let move_to = |proxy: Proxy, redis: &Redis| {
+        proxy.break_connections();
+        drop(proxy);
+        Proxy::start(address, redis.socket())
+    };
+
+    let [older, missing] = [1, 2].map(SessionId::from_random_bits);
+    storage.commit(&[checkpoint_write(older, 0)]).unwrap();
+    primary.await_replication(&former);
+    former.command(&["REPLICAOF", "NO", "ONE"]);
+    storage.commit(&[update_write(older, 1), checkpoint_write(missing, 0)]).unwrap();
+
+    let proxy = move_to(proxy, &former);
+    assert!(storage.acquire(older, NO_TAKEOVER).is_err_and(|error| error.is_partitioned()));
+    assert!(storage.release(missing).is_err_and(|error| error.is_partitioned()));
+    // A command that stops the session would be repeated on the real primary if the connection moved.
+    let key = Redis::session_key(&older.to_string());
+    assert_eq!(former.command(&["HEXISTS", &key, "behind"]), "0\n");
+
+    let _proxy = move_to(proxy, &primary);
+    storage.commit(&[update_write(older, 2), update_write(missing, 1)]).unwrap();
 }
 
 #[test]
@@ -450,17 +441,18 @@ fn redis_cluster_satisfies_storage_contract() {
 fn store_opens_only_with_the_configured_replicas() {
     let redis = Redis::start();
     let url = format!("{}?replicas=1", redis.address());
-    let error = RedisStorage::open(&url, HOUR, identity(1, 1)).err().unwrap();
+    let error = try_open(&url, identity(1, 1)).err().unwrap();
     assert!(
         error.is_partitioned() && error.to_string().contains("0 of 1 Redis replicas"),
         "{error}"
     );
 
     let replica = redis.start_replica();
-    let mut storage = RedisStorage::open(&url, HOUR, identity(1, 1)).unwrap();
+    let mut storage = try_open(&url, identity(1, 1)).unwrap();
     storage.commit(&[checkpoint_write(SessionId::from_random_bits(1), 0)]).unwrap();
     // The address of a replica leads to its primary.
-    assert_eq!(open_storage(&replica, 1, 2).sessions().unwrap().len(), 1);
+    let url = format!("{}?replicas=1", replica.address());
+    assert_eq!(try_open(&url, identity(1, 2)).unwrap().sessions().unwrap().len(), 1);
 }
 
 #[test]
@@ -473,7 +465,7 @@ fn the_manuals_acl_suffices() {
     let mut run = 0;
     let mut open = || {
         run += 1;
-        RedisStorage::open(&url, HOUR, identity(1, run)).unwrap()
+        try_open(&url, identity(1, run)).unwrap()
     };
     check_contract(CHUNK_BYTES, || Box::new(open()));
     let storage = open();
@@ -487,6 +479,7 @@ fn redis_tls_trusts_only_system_certificates() {
         let mut command = Command::new(env!("CARGO_BIN_EXE_weir"));
         // `--parent 0` is not the real parent process, so the server exits right after startup.
         command.args(["serve", "--port", "0", "--parent", "0", "--store", &redis.address()]);
+        command.env("XDG_STATE_HOME", STATE_HOME);
         if let Some(path) = authority {
             command.env("SSL_CERT_FILE", path);
         }
@@ -504,7 +497,7 @@ fn missing_or_wrong_redis_password_is_named_as_the_cause() {
     let redis = Redis::with_settings(vec!["--requirepass".to_owned(), "secret".to_owned()]);
     for credentials in ["", ":wrong@"] {
         let url = format!("redis://{credentials}{}", redis.socket());
-        let error = RedisStorage::open(&url, HOUR, identity(1, 1)).err().unwrap().to_string();
+        let error = try_open(&url, identity(1, 1)).err().unwrap().to_string();
         assert!(error.contains(":PASSWORD@"), "{error}");
     }
 }

@@ -3,11 +3,10 @@
 use std::time::Duration;
 
 use weir_store::SessionLog;
-use weir_store::redis::{NodeIdentity, RedisStorage};
+use weir_store::redis::NodeIdentity;
 
-use super::identity;
-use crate::support::redis::Redis;
-use crate::support::storage::HOUR;
+use super::{identity, try_open};
+use crate::support::redis::{Redis, UNCHECKED};
 use crate::support::storage::ownership::{ReplicatedStore, ownership_tests};
 
 /// Longer than any test. A renewal waits a sixth of it for the replica.
@@ -25,14 +24,15 @@ impl ReplicatedStore for Replicated {
     fn start(replicas: u8) -> Self {
         let primary = Redis::start();
         let replica = primary.start_replica();
-        let url = format!("redis://{},{}?replicas={replicas}", primary.socket(), replica.socket());
+        let query = if replicas == 0 { UNCHECKED.into() } else { format!("replicas={replicas}") };
+        let url = format!("redis://{},{}?{query}", primary.socket(), replica.socket());
         Self { primary, replica, replicas, url, processes: 0 }
     }
 
     fn open(&mut self, node: u16) -> Box<dyn SessionLog> {
         self.processes += 1;
         let identity = NodeIdentity { lease: LEASE, ..identity(node, self.processes) };
-        Box::new(RedisStorage::open(&self.url, HOUR, identity).unwrap())
+        Box::new(try_open(&self.url, identity).unwrap())
     }
 
     fn stall_replica(&mut self) {

@@ -1,7 +1,5 @@
 //! Tests that a backup is complete or fails, and that a restore is durable or fails.
 
-use std::net::SocketAddr;
-
 use serde_json::{Value, json};
 
 use crate::http::swarm::node::Node;
@@ -10,7 +8,7 @@ use crate::support::http::access::problem_code;
 use crate::support::http::backup::{
     GRID, create, delete, import, listed_names, read, run, session_count, update,
 };
-use crate::support::http::client::{get, post_json};
+use crate::support::http::client::get;
 use crate::support::http::damage::{
     assert_counter_is_damaged, counter_value, create_with_updates, salvage_counter,
 };
@@ -19,7 +17,7 @@ use crate::support::http::systems::IDENTITY;
 use crate::support::redis::Redis;
 use crate::support::wait::eventually;
 
-/// A new node delays backups for one lease, so this one is as short as a busy machine allows.
+/// As short as a busy machine allows, because a takeover waits for it.
 const LEASE: &str = "--lease 2s";
 
 #[test]
@@ -75,24 +73,6 @@ fn stored_network_is_exported_with_the_nodes_that_its_feed_has_added() {
     let export = read(full.address, "/grid/export").text();
     let session: Value = serde_json::from_str(export.lines().nth(1).unwrap()).unwrap();
     assert!(session["network"]["labels"].as_array().unwrap().contains(&json!("new")));
-}
-
-#[test]
-fn stored_session_whose_name_has_been_taken_is_exported_under_another() {
-    let redis = Redis::start();
-    let mut owner = Node::start(&redis, &format!("{LEASE} --durability sync"));
-    let earlier = create(owner.address, "?session_id=pump", IDENTITY);
-    owner.drain();
-    // Without the leases, no node takes the session over.
-    redis.command(&["DEL", "weir:{nodes}", redis.command(&["KEYS", "weir:names:*"]).trim()]);
-    let other = Node::start(&redis, LEASE);
-    let later = create(other.address, "?session_id=pump", IDENTITY);
-    let exported_name = |session: &str| {
-        let export = read(other.address, &format!("/{session}/export")).text();
-        serde_json::from_str::<Value>(export.lines().nth(1).unwrap()).unwrap()["name"].clone()
-    };
-    assert_eq!(exported_name(&later), "pump");
-    assert_eq!(exported_name(&earlier), format!("displaced-{earlier}"));
 }
 
 /// Flips a bit in the last record of a session.
@@ -160,22 +140,6 @@ fn damaged_session_in_redis_keeps_its_name_on_every_node_and_is_salvaged() {
     assert_eq!(counter_value(nodes[1].address), 2.0);
 }
 
-/// Runs a backup that must fail and name the `lost` sessions, deletes them, and runs another.
-fn assert_backup_needs_deletion_of(lost: &[String], server: SocketAddr) {
-    let dir = tempfile::tempdir().unwrap();
-    let file = dir.path().join("backup");
-    // A read finds that the session is gone, which must not remove it from the next backup.
-    assert_eq!(get(server, &format!("/api/v1/sessions/{}/solution", lost[0])).status, 404);
-    let errors = run("backup", &file, server, 1);
-    for session in lost {
-        assert!(errors.contains(session), "{errors}");
-        assert_eq!(delete(server, session), 204);
-        assert_eq!(delete(server, session), 404);
-    }
-    run("backup", &file, server, 0);
-    assert_eq!(listed_names(&file), ["default/intact"]);
-}
-
 #[test]
 fn backup_fails_if_redis_has_lost_the_logs_of_a_failed_node() {
     let redis = Redis::start();
@@ -188,26 +152,21 @@ fn backup_fails_if_redis_has_lost_the_logs_of_a_failed_node() {
     redis.command(&["DEL", &missing]);
     redis.command(&["LTRIM", &truncated, "0", "-2"]);
     let node = Node::start(&redis, LEASE);
-    assert_backup_needs_deletion_of(&lost, node.address);
-}
 
-#[test]
-fn backup_fails_if_redis_is_erased_while_sessions_are_evicted() {
-    let redis = Redis::start();
-    let flags = format!("{LEASE} --durability sync --max-sessions 1 --evictable-after 100ms");
-    let owner = Node::start(&redis, &flags);
-    let other = Node::start(&redis, &format!("{LEASE} --max-sessions 0"));
-    let [first, second, intact] = ["first", "second", "intact"].map(|name| {
-        eventually("the previous session can be evicted", || {
-            let path = format!("/api/v1/sessions?session_id={name}");
-            let created = post_json(owner.address, &path, IDENTITY).json();
-            Some(created["internal_id"].as_str()?.to_owned())
-        })
-    });
-    redis.command(&["FLUSHALL"]);
-    let log = Redis::session_key(&intact) + ":log";
-    eventually("Redis is repaired", || (redis.command(&["EXISTS", &log]) == "1\n").then_some(()));
-    assert_backup_needs_deletion_of(&[first, second], other.address);
+    let dir = tempfile::tempdir().unwrap();
+    let file = dir.path().join("backup");
+    let errors = run("backup", &file, node.address, 1);
+    for name in ["grid", &lost[1]] {
+        eventually("the owner's lease has expired", || {
+            let problem = get(node.address, &format!("/api/v1/sessions/{name}")).json();
+            (problem_code(&problem) == "session-damaged").then_some(())
+        });
+        assert_eq!([name; 2].map(|name| delete(node.address, name)), [204, 404]);
+    }
+    assert!(lost.iter().all(|session| errors.contains(session)), "{errors}");
+
+    run("backup", &file, node.address, 0);
+    assert_eq!(listed_names(&file), ["default/intact"]);
 }
 
 #[test]
@@ -217,9 +176,6 @@ fn manifest_fails_while_a_node_cannot_list_its_sessions() {
     let other = Node::start(&redis, LEASE);
     node.await_nodes(2);
     other.partition_from(&node, PartitionMode::Disconnect);
-    let manifest = eventually("the store is known to be complete", || {
-        let manifest = get(node.address, "/api/v1/backup-manifest").json();
-        Some(manifest).filter(|manifest| problem_code(manifest) != "store-unavailable")
-    });
+    let manifest = get(node.address, "/api/v1/backup-manifest").json();
     assert_eq!(problem_code(&manifest), "owner-unreachable");
 }

@@ -8,7 +8,7 @@ use crate::http::swarm::node::{LONG_LEASE, Node};
 use crate::support::http::backup::{
     GRID, create, import, read, report, run, session_count, update,
 };
-use crate::support::http::client::{get, post_json};
+use crate::support::http::client::post_json;
 use crate::support::http::process::Process;
 use crate::support::http::server::TestServer;
 use crate::support::http::systems::IDENTITY;
@@ -84,15 +84,4 @@ fn backup_has_another_tenants_session_that_no_node_has_loaded() {
         sessions.any(|session| session["tenant"] == "heat" && session["session_id"] == "grid"),
         "{page}"
     );
-}
-
-#[test]
-fn manifest_waits_for_the_sessions_that_redis_has_just_lost() {
-    let redis = Redis::start();
-    let owner = Node::start(&redis, "--durability sync --lease 3s");
-    let session = create(owner.address, "", IDENTITY);
-    redis.command(&["FLUSHALL"]);
-    let other = Node::start(&redis, "--lease 3s");
-    let manifest = get(other.address, "/api/v1/backup-manifest").json();
-    assert_eq!(manifest["sessions"][0]["internal_id"], session);
 }

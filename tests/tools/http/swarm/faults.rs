@@ -44,7 +44,7 @@ enum Fault {
     Partition,
     /// Each node in turn drains and restarts.
     RollingRestart,
-    /// Redis is killed, and restarts with or without its data.
+    /// Redis is killed, and restarts with its data.
     RedisRestart,
 }
 
@@ -179,9 +179,6 @@ impl Cluster {
             }
             Fault::RedisRestart => {
                 self.redis.kill();
-                if number.is_multiple_of(2) {
-                    self.redis.wipe_data();
-                }
                 self.redis.restart();
             }
         }

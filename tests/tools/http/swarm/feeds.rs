@@ -226,7 +226,8 @@ fn redis_outage_and_feed_loss_are_reported() {
     assert_eq!([problem_code(&read), problem_code(&opened)], ["store-unavailable"; 2]);
 
     redis.restart();
-    redis.command(&["FLUSHALL"]);
+    let keys = redis.command(&["KEYS", "weir:feeds:*"]);
+    redis.command(&Vec::from_iter(["DEL"].into_iter().chain(keys.lines())));
     // The feed has lost the first idempotency key, but the session still remembers it.
     assert_eq!(send(&node, &json!([first, second]))["accepted"], 2);
     assert_eq!(node.additions(&session), 3);

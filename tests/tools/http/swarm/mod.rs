@@ -4,10 +4,12 @@
 mod certificates;
 mod clients;
 mod consistency;
+mod data_loss;
 mod failover;
 mod faults;
 mod feeds;
 mod growth;
+mod interruptions;
 mod memory;
 mod names;
 mod networks;
@@ -20,7 +22,6 @@ mod relay;
 mod replacements;
 mod replicas;
 mod reports;
-mod sentinel;
 mod session_status;
 pub(crate) mod validators;
 mod zones;
@@ -34,7 +35,7 @@ use weir_runtime::clock::Clock;
 
 use crate::http::swarm::node::{Node, idempotency_key};
 use crate::support::http::client::get;
-use crate::support::http::process::Process;
+use crate::support::http::process::{Process, STATE_HOME};
 use crate::support::http::systems::IDENTITY;
 use crate::support::redis::Redis;
 use crate::support::wait::eventually;
@@ -98,28 +99,19 @@ fn run_server(redis: &Redis, flags: &[&str]) -> (Option<i32>, String) {
     let mut command = Command::new(env!("CARGO_BIN_EXE_weir"));
     // PID 0 is not the server's parent, so the server exits as soon as it is listening.
     command.args(["serve", "--port", "0", "--parent", "0", "--store", &redis.address()]);
-    let output = command.args(flags).output().unwrap();
+    let output = command.args(flags).env("XDG_STATE_HOME", STATE_HOME).output().unwrap();
     (output.status.code(), String::from_utf8(output.stderr).unwrap())
 }
 
 #[test]
-fn startup_warns_of_unsafe_config_and_rejects_duplicate_address() {
+fn startup_warns_of_an_unreachable_address_and_rejects_a_duplicate_one() {
     let redis = Redis::start();
     let first = Process::start(&["--store", &redis.address()]);
     let (code, stderr) = run_server(&redis, &["--advertise", &first.address.to_string()]);
     assert_eq!(code, Some(2), "{stderr}");
     assert!(stderr.contains(&format!("is already running at {}", first.address)), "{stderr}");
 
-    let remote = Process::start(&["--store", &redis.address(), "--advertise", "10.0.0.9:3000"]);
+    let _remote = Process::start(&["--store", &redis.address(), "--advertise", "10.0.0.9:3000"]);
     let (_, stderr) = run_server(&redis, &[]);
     assert!(stderr.contains("the node at 10.0.0.9:3000 cannot reach this node"), "{stderr}");
-    drop(remote);
-
-    redis.command(&["CONFIG", "SET", "maxmemory", "100mb", "maxmemory-policy", "allkeys-lru"]);
-    let (_, stderr) = run_server(&redis, &[]);
-    assert!(stderr.contains("set it to noeviction"), "{stderr}");
-    let server = Process::start(&["--store", &redis.address()]);
-    let health = get(server.address, "/api/v1/health").json();
-    let warnings = health["node"]["store"]["warnings"].as_array().unwrap();
-    assert!(warnings[0].as_str().unwrap().contains("noeviction"), "{health}");
 }

@@ -6,7 +6,6 @@ use rustix::process::Signal;
 use serde_json::{Value, json};
 
 use crate::http::swarm::node::Node;
-use crate::support::http::client::get;
 use crate::support::http::names::{add, create, delete, first_entry, list_names, persistent};
 use crate::support::http::systems::IDENTITY;
 use crate::support::redis::Redis;
@@ -128,16 +127,6 @@ fn full_node_passes_a_session_on_and_a_takeover_counts_toward_the_stored_limit()
 }
 
 #[test]
-fn name_is_bound_again_after_redis_loses_its_data() {
-    let redis = Redis::start();
-    let [owner, other] = cluster(&redis, "--durability sync --lease 2s");
-    assert_eq!(owner.retry_on_503(|| create(owner.address, "grid", 5, persistent())).status, 201);
-    redis.command(&["FLUSHALL"]);
-    assert_eq!(other.retry_on_503(|| create(other.address, "grid", 6, persistent())).status, 409);
-    assert_eq!(other.solution("/api/v1/sessions/grid"), [5.0, 1.0]);
-}
-
-#[test]
 fn name_of_a_session_that_was_lost_with_its_node_is_free() {
     let redis = Redis::start();
     let [mut owner, other] = cluster(&redis, "--lease 1s");
@@ -174,7 +163,7 @@ fn former_owner_does_not_bind_the_name_of_a_deleted_session() {
     let is_free = || redis.command(&["KEYS", "weir:names:*"]).trim().is_empty();
     eventually("the name is free", || is_free().then_some(()));
 
-    // A node opens a session only after its repair.
+    // A node opens a session only after it has verified those that it had.
     paused.process.signal(Signal::CONT);
     other.await_nodes(2);
     paused.open(IDENTITY);
@@ -208,29 +197,4 @@ fn name_is_freed_when_a_failed_deletion_is_retried() {
     redis.command(&["ACL", "SETUSER", "default", "+unlink"]);
     let is_free = || redis.command(&["KEYS", "weir:names:*"]).trim().is_empty();
     eventually("the name is free", || is_free().then_some(()));
-}
-
-#[test]
-fn recreated_name_survives_a_failover_to_a_lagging_and_full_replica() {
-    let mut primary = Redis::start();
-    let replica = primary.start_replica();
-    let store = format!("redis://{},{}", primary.socket(), replica.socket());
-    let [first, second] =
-        [(); 2].map(|()| Node::with_store(&store, "--durability sync --lease 2s"));
-    assert_eq!(create(first.address, "grid", 5, persistent()).status, 201);
-    let has_key = |pattern| !replica.command(&["KEYS", pattern]).trim().is_empty();
-    eventually("the replica has the name", || has_key("weir:names:*").then_some(()));
-
-    // Nothing listens on port 1, so the replica misses all further writes.
-    replica.command(&["REPLICAOF", "127.0.0.1", "1"]);
-    assert_eq!(delete(first.address, "grid"), 204);
-    let created = create(second.address, "grid", 7, persistent()).json();
-
-    primary.kill();
-    replica.command(&["CONFIG", "SET", "maxmemory", "1"]);
-    replica.command(&["REPLICAOF", "NO", "ONE"]);
-    eventually("the name stands for the new session", || {
-        let status = get(first.address, "/api/v1/sessions/grid").json();
-        (status["internal_id"] == created["internal_id"]).then_some(())
-    });
 }

@@ -43,11 +43,11 @@ fn established(store: &str) -> (Node, String) {
     (node, session)
 }
 
-/// A quarantine would take three more renewals. The count includes the lease from before the outage.
+/// Waiting for a whole lease would take three more renewals. The count includes the lease from before the outage.
 const MAX_RENEWALS: usize = 3;
 
 #[test]
-fn restart_of_a_synced_redis_needs_no_quarantine() {
+fn node_is_ready_at_once_after_a_restart_of_redis() {
     let mut redis = Redis::start();
     let (node, session) = established(&redis.address());
     redis.kill();
@@ -59,7 +59,7 @@ fn restart_of_a_synced_redis_needs_no_quarantine() {
 }
 
 #[test]
-fn failover_with_replicas_needs_no_quarantine() {
+fn node_is_ready_at_once_after_a_failover() {
     let mut primary = Redis::start();
     let [promoted, other] = [(); 2].map(|()| primary.start_replica());
     let store = format!("redis://{},{}?replicas=1", primary.socket(), promoted.socket());
@@ -73,21 +73,6 @@ fn failover_with_replicas_needs_no_quarantine() {
     promoted.await_replication(&other);
     assert!(renewals_until_ready(&promoted, &node) <= MAX_RENEWALS);
     assert_eq!(node.add(&session, idempotency_key(1)).json()["durability"], "durable");
-}
-
-#[test]
-fn node_without_sessions_is_not_ready_during_a_quarantine() {
-    let mut redis = Redis::start();
-    let (owner, session) = established(&redis.address());
-    let other = Node::start(&redis, "");
-    redis.kill();
-    await_health(&owner, 503);
-    await_health(&other, 503);
-
-    redis.wipe_data();
-    redis.restart();
-    assert!(renewals_until_ready(&redis, &other) > MAX_RENEWALS);
-    assert_eq!(other.get(&format!("{session}/solution")).status, 200);
 }
 
 #[test]

@@ -46,6 +46,8 @@ struct Partition {
 #[derive(Default)]
 struct Gate {
     partition: Mutex<Option<Partition>>,
+    /// A partition that begins when a client sends these bytes.
+    trigger: Mutex<Option<(&'static [u8], Partition)>>,
     /// Notified when `partition` changes.
     changed: Condvar,
     connections: Mutex<Vec<Weak<Connection>>>,
@@ -113,6 +115,17 @@ impl Proxy {
         self.gate.set(Some(Partition { sources, mode }));
     }
 
+    /// Partitions all clients as soon as one sends `marker`. That affects the data with the marker too.
+    pub(crate) fn partition_at(&self, marker: &'static [u8], mode: PartitionMode) {
+        let partition = Partition { sources: Sources::AllBut(vec![]), mode };
+        *self.gate.trigger.lock().unwrap() = Some((marker, partition));
+    }
+
+    /// Returns whether the marker of [`partition_at`](Self::partition_at) has yet to be sent.
+    pub(crate) fn awaits_marker(&self) -> bool {
+        self.gate.trigger.lock().unwrap().is_some()
+    }
+
     /// Drops all further data of the open connections, like a firewall that has forgotten them.
     pub(crate) fn silence_connections(&self) {
         for connection in self.gate.connections.lock().unwrap().iter().filter_map(Weak::upgrade) {
@@ -172,6 +185,15 @@ impl Gate {
         self.changed.notify_all();
     }
 
+    /// Begins the partition that waits for a marker, if `request` has that.
+    fn check_trigger(&self, request: &[u8]) {
+        let mut trigger = self.trigger.lock().unwrap();
+        let found = trigger.take_if(|(marker, _)| memchr::memmem::find(request, marker).is_some());
+        if let Some((_, partition)) = found {
+            self.set(Some(partition));
+        }
+    }
+
     #[allow(clippy::disallowed_methods, reason = "a slow link takes wall-clock time")]
     fn delay(&self, bytes: usize, direction: Direction) {
         let delay = self.throttle.lock().unwrap().as_mut().map(|link| {
@@ -219,6 +241,9 @@ impl Connection {
             let count = from.read(&mut bytes).unwrap_or(0);
             if count > 0 && self.is_silent.load(Ordering::SeqCst) {
                 continue;
+            }
+            if let Direction::Upstream = direction {
+                gate.check_trigger(&bytes[..count]);
             }
             gate.delay(count, direction);
             // A partition also delays the end of the stream.

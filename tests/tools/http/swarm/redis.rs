@@ -1,4 +1,4 @@
-//! Redis as it is operated: failovers, slow links, full memory and lost data. Writers record every
+//! Redis as it is operated: failovers, slow links and full memory. Writers record every
 //! acknowledged update, and each test compares their count with the solution.
 
 use std::net::SocketAddr;
@@ -14,7 +14,7 @@ use crate::http::swarm::proxy::Proxy;
 use crate::support::http::access::{ApiKey, UNLIMITED, access_yaml};
 use crate::support::http::client::{get, post_json, request, request_as};
 use crate::support::http::systems::IDENTITY;
-use crate::support::redis::Redis;
+use crate::support::redis::{Redis, UNCHECKED};
 use crate::support::wait::{eventually, pause};
 
 const FLAGS: &str = "--durability sync --lease 2s";
@@ -98,7 +98,8 @@ fn proxy_to(redis: &Redis) -> (Proxy, String) {
 fn writes_resume_after_a_planned_failover() {
     let primary = Redis::start();
     let replica = primary.start_replica();
-    check_under_updates(start_nodes(&primary.address()), |_, await_progress| {
+    let store = format!("{}?replicas=1", primary.address());
+    check_under_updates(start_nodes(&store), |_, await_progress| {
         for (from, to) in [(&primary, &replica), (&replica, &primary)] {
             eventually("FAILOVER starts", || (from.command(&["FAILOVER"]) == "OK\n").then_some(()));
             await_role(to, "master");
@@ -111,7 +112,8 @@ fn writes_resume_after_a_planned_failover() {
 fn nodes_reconnect_to_the_new_primary_after_the_listed_one_is_gone() {
     let mut primary = Redis::start();
     let replica = primary.start_replica();
-    check_under_updates(start_nodes(&primary.address()), |_, await_progress| {
+    // A planned failover loses nothing, and no replica is left afterward.
+    check_under_updates(start_nodes(&primary.unchecked_address()), |_, await_progress| {
         eventually("FAILOVER starts", || (primary.command(&["FAILOVER"]) == "OK\n").then_some(()));
         await_role(&replica, "master");
         await_progress();
@@ -127,11 +129,11 @@ fn writes_resume_when_a_name_moves_to_another_primary() {
     let port = reserve_port();
     let name = port.local_addr().unwrap().as_socket().unwrap();
     let mut proxy = Some(Proxy::start(name, primary.socket()));
-    check_under_updates(start_nodes(&format!("redis://{name}")), |_, await_progress| {
-        // The replica misses the latest writes, which the nodes have to write again.
-        replica.command(&["REPLICAOF", "NO", "ONE"]);
-        await_progress();
+    let mut new_replica = None;
+    check_under_updates(start_nodes(&format!("redis://{name}?replicas=1")), |_, _| {
         primary.kill();
+        replica.command(&["REPLICAOF", "NO", "ONE"]);
+        new_replica = Some(replica.start_replica());
         drop(proxy.take());
         proxy = Some(Proxy::start(name, replica.socket()));
     });
@@ -148,65 +150,36 @@ fn writes_resume_after_sentinel_replaces_a_dead_primary() {
 }
 
 #[test]
-fn restarted_node_leaves_a_session_to_the_owner_whose_takeover_was_lost() {
-    let mut primary = Redis::start();
-    let replica = primary.start_replica();
-    let store = format!("redis://{},{}", primary.socket(), replica.socket());
-    let [mut first, second] = start_nodes(&store);
-    let session = first.open(IDENTITY);
-    let is_replicated = || replica.command(&["EXISTS", &Redis::session_key(&session)]) == "1\n";
-    eventually("the replica has the session", || is_replicated().then_some(()));
-
-    // Nothing listens on port 1, so the replica misses the takeover.
-    replica.command(&["REPLICAOF", "127.0.0.1", "1"]);
-    first.kill();
-    for sequence in 1..=10 {
-        let response = second.retry_on_503(|| second.add(&session, idempotency_key(sequence)));
-        assert_eq!(response.json()["durability"], "durable");
-    }
-
-    // The pause lets the restarted node reach the new primary first.
-    second.process.signal(Signal::STOP);
-    primary.kill();
-    replica.command(&["REPLICAOF", "NO", "ONE"]);
-    std::thread::scope(|scope| {
-        scope.spawn(|| first.restart());
-        let has_listed = || replica.command(&["INFO", "commandstats"]).contains("smembers");
-        eventually("the node restores its sessions", || has_listed().then_some(()));
-        second.process.signal(Signal::CONT);
-    });
-
-    assert_eq!([&first, &second].map(|node| node.additions(&session)), [10; 2]);
-}
-
-#[test]
 fn nodes_leave_a_running_primary_that_sentinel_has_replaced() {
     let primary = Redis::start();
     let replica = primary.start_replica();
     let sentinel = primary.start_sentinel(1);
-    let store = format!("redis+sentinel://{}/main?replicas=0", sentinel.socket());
+    let store = format!("redis+sentinel://{}/main?replicas=1", sentinel.socket());
     check_under_updates(start_nodes(&store), |_, _| {
         let fail_over = || sentinel.command(&["SENTINEL", "FAILOVER", "main"]);
         eventually("the failover starts", || (fail_over() == "OK\n").then_some(()));
         eventually("the nodes have moved", || {
             // Sentinel closes all client connections when it promotes the replica.
             let clients = replica.try_command(&["CLIENT", "LIST"])?;
-            (clients.matches("cmd=eval").count() >= 2).then_some(())
+            let writers = ["cmd=eval", "cmd=wait"].map(|command| clients.matches(command).count());
+            (writers.iter().sum::<usize>() >= 2).then_some(())
         });
         assert!(primary.command(&["ROLE"]).starts_with("master"), "it still accepts writes");
+        // Sentinel would do this after some seconds. The writes wait for a replica until then.
+        primary.command(&["REPLICAOF", "127.0.0.1", &replica.socket().port().to_string()]);
     });
 }
 
 #[test]
 fn writes_resume_after_the_seed_of_a_redis_cluster_dies() {
     let mut servers = Redis::start_cluster(Some(0));
-    let nodes = start_nodes(&format!("{}?replicas=0", servers[0].address()));
+    let nodes = start_nodes(&servers[0].unchecked_address());
     let seeds: Vec<String> = servers.iter().map(|server| server.socket().to_string()).collect();
     check_under_updates(nodes, |_, await_progress| {
         servers[0].kill();
         await_role(&servers[3], "master");
         await_progress();
-        Node::with_store(&format!("redis://{}?replicas=0", seeds.join(",")), FLAGS).await_nodes(3);
+        Node::with_store(&format!("redis://{}?{UNCHECKED}", seeds.join(",")), FLAGS).await_nodes(3);
     });
 }
 
@@ -295,22 +268,6 @@ fn node_that_was_alone_accepts_no_write_without_its_lease() {
 }
 
 #[test]
-fn lost_records_of_a_failed_node_and_an_erased_store_are_counted() {
-    let redis = Redis::start();
-    let [mut owner, other] = start_nodes(&redis.address());
-    let session = owner.open(IDENTITY);
-    owner.kill();
-    redis.command(&["DEL", &Redis::session_key(&session)]);
-    let await_count = |name: &str| {
-        let line = format!("\n{name} 1\n");
-        eventually(name, || other.get("/metrics").text().contains(&line).then_some(()));
-    };
-    await_count("weir_sessions_lost_total");
-    redis.command(&["FLUSHALL"]);
-    await_count("weir_store_erasures_total");
-}
-
-#[test]
 fn signed_link_works_on_a_node_that_starts_after_redis_was_erased() {
     let redis = Redis::start();
     let dir = tempfile::tempdir().unwrap();
@@ -320,16 +277,17 @@ fn signed_link_works_on_a_node_that_starts_after_redis_was_erased() {
 
     let start = || Node::start(&redis, &format!("{FLAGS} --access {}", file.display()));
     let owner = start();
+    redis.command(&["FLUSHALL"]);
+    redis.await_output(&["EXISTS", "weir:{nodes}:secret"], "1");
+
     let post = |path: &str, body: &str| {
-        request_as(owner.address, &format!("POST {path}"), Some(&key.header()), body).json()
+        let line = format!("POST {path}");
+        owner.retry_on_503(|| request_as(owner.address, &line, Some(&key.header()), body)).json()
     };
     let id = post("/api/v1/sessions", IDENTITY)["session_id"].clone();
     let session = format!("/api/v1/sessions/{}", id.as_str().unwrap());
     let link = post(&format!("{session}/link"), "")["link"].clone();
 
-    redis.command(&["FLUSHALL"]);
-    let is_stored = || redis.command(&["EXISTS", &Redis::session_key(&session)]) == "1\n";
-    eventually("the owner has written the session again", || is_stored().then_some(()));
     let newcomer = start();
     let url = format!("{session}?link={}", link.as_str().unwrap());
     for node in [&newcomer, &owner] {
@@ -343,13 +301,10 @@ mod heavy {
     #[test]
     fn writes_resume_after_the_only_seed_of_a_redis_cluster_hangs() {
         let servers = Redis::start_cluster(Some(0));
-        check_under_updates(
-            start_nodes(&format!("{}?replicas=0", servers[0].address())),
-            |_, _| {
-                servers[0].signal(Signal::STOP);
-                await_role(&servers[3], "master");
-            },
-        );
+        check_under_updates(start_nodes(&servers[0].unchecked_address()), |_, _| {
+            servers[0].signal(Signal::STOP);
+            await_role(&servers[3], "master");
+        });
     }
 
     #[test]
@@ -358,16 +313,10 @@ mod heavy {
         let redis = Redis::start();
         let (link, store) = proxy_to(&redis);
         link.throttle(2e6, Duration::ZERO);
-        let await_stored = || {
-            let has_all = || redis.command(&["KEYS", "weir:session:*:log"]).lines().count() == 3;
-            eventually("all sessions are stored", || has_all().then_some(()));
-        };
         check_under_updates(start_nodes(&store), |nodes, await_progress| {
             let large = nodes[0].open(&diagonal_system(ORDER));
-            await_stored();
+            assert_eq!(redis.command(&["KEYS", "weir:session:*:log"]).lines().count(), 3);
             assert!(link.forwarded_bytes() > 5_000_000, "the write takes longer than the lease");
-            redis.command(&["FLUSHALL"]);
-            await_stored();
             await_progress();
             assert_eq!(nodes[1].get(&large).json()["owner"], nodes[0].name());
             let state = nodes[1].get(&format!("{large}/solution?settled=1&indices={}", ORDER - 1));

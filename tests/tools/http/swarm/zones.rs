@@ -1,7 +1,6 @@
 //! Three zones, each with a Redis server and a Sentinel. The zone of the primary is cut off, together
 //! with one of two nodes, while the other node continues on a promoted replica.
 
-use std::io::BufRead;
 use std::net::SocketAddr;
 
 use serde_json::json;
@@ -9,15 +8,21 @@ use socket2::Socket;
 
 use crate::http::swarm::node::{Node, idempotency_key, reserve_port};
 use crate::http::swarm::proxy::{PartitionMode, Proxy, Sources};
+use crate::support::http::backup::run;
 use crate::support::http::client::{Response, get};
-use crate::support::http::names::{create, persistent};
-use crate::support::redis::Redis;
+use crate::support::http::monitoring::{Scrape, log_lines, next};
+use crate::support::http::names::{create, first_entry, persistent};
+use crate::support::http::server::TestServer;
+use crate::support::redis::{Redis, UNCHECKED};
 use crate::support::wait::eventually;
 
 /// The sessions that the isolated node and the other one own at first.
 const SESSIONS: [&str; 2] = ["/api/v1/sessions/first", "/api/v1/sessions/second"];
 const UPDATES_BEFORE: u64 = 5;
 const UPDATES: u64 = 15;
+
+/// The query of a URL with which each write waits for two of the three servers.
+const MAJORITY: &str = "replicas=1";
 
 /// A Redis server or a Sentinel, which all other processes reach through a proxy.
 struct Server {
@@ -53,7 +58,7 @@ struct Zones {
 
 impl Zones {
     /// Starts all processes, and stores the first updates of both sessions on all Redis servers.
-    fn start(discovery: Discovery, replicas: u32, flags: &str) -> Self {
+    fn start(discovery: Discovery, query: &str, flags: &str) -> Self {
         let servers = start_servers();
         let sentinels = start_sentinels(servers[0].proxy.address());
 
@@ -64,7 +69,7 @@ impl Zones {
             Discovery::Sentinels => format!("redis+sentinel://{}/main", hosts(&sentinels)),
             Discovery::Hosts => format!("redis://{}", hosts(&servers)),
         };
-        let store = format!("{store}?replicas={replicas}");
+        let store = format!("{store}?{query}");
         let flags = format!("--durability sync {flags}");
         let nodes = [(); 2].map(|()| Node::with_store(&store, &flags));
 
@@ -176,15 +181,18 @@ fn add_durably(node: &Node, session: &str, sequences: std::ops::RangeInclusive<u
 
 #[test]
 fn node_in_the_zone_of_the_former_primary_is_unavailable_and_overwrites_nothing() {
-    let mut zones = Zones::start(Discovery::Sentinels, 1, "");
+    let mut zones = Zones::start(Discovery::Sentinels, MAJORITY, "");
     zones.cut();
     zones.assert_isolated_node_is_unavailable();
     zones.heal_and_check();
+    assert_eq!(Scrape::of(zones.isolated.address).sum("weir_sessions_lost_total"), 0.0);
 }
 
 #[test]
-fn without_replicas_the_store_wins_and_the_isolated_node_reports_what_it_discards() {
-    let mut zones = Zones::start(Discovery::Sentinels, 0, "");
+fn without_replicas_the_later_epoch_continues_and_the_isolated_node_saves_its_copy() {
+    let copies = tempfile::tempdir().unwrap();
+    let flags = format!("--log-format json --recovery-dir {}", copies.path().display());
+    let mut zones = Zones::start(Discovery::Sentinels, UNCHECKED, &flags);
     zones.cut();
 
     // The former primary acknowledges these, and confirms its node later than the new one has.
@@ -196,9 +204,14 @@ fn without_replicas_the_store_wins_and_the_isolated_node_reports_what_it_discard
     }
     zones.heal_and_check();
 
-    let mut log = zones.isolated.process.stderr().lines().map(Result::unwrap);
-    let report = log.find(|line| line.contains("session_lost")).unwrap();
-    assert!(report.contains("versions after 5, up to 8"), "{report}");
+    let mut log = log_lines(&mut zones.isolated.process);
+    for event in ["session_lost", "copy_saved"] {
+        assert_eq!(next(&mut log, event, &["session"]), json!(["first"]));
+    }
+    let copy = std::fs::read_dir(copies.path()).unwrap().next().unwrap().unwrap().path();
+    let target = TestServer::start();
+    run("restore", &copy, target.address, 0);
+    assert_eq!(first_entry(target.address, "first"), UPDATES_BEFORE as f64 + 3.0);
 }
 
 mod heavy {
@@ -207,7 +220,7 @@ mod heavy {
     #[test]
     fn isolated_node_that_reconnects_to_the_former_primary_overwrites_nothing() {
         for discovery in [Discovery::Sentinels, Discovery::Hosts] {
-            let mut zones = Zones::start(discovery, 1, "");
+            let mut zones = Zones::start(discovery, MAJORITY, "");
             zones.cut();
 
             let former_primary = &zones.servers[0].redis;
@@ -220,7 +233,7 @@ mod heavy {
 
     #[test]
     fn isolated_node_that_restarts_waits_and_overwrites_nothing() {
-        let mut zones = Zones::start(Discovery::Sentinels, 1, "");
+        let mut zones = Zones::start(Discovery::Sentinels, MAJORITY, "");
         zones.cut();
 
         zones.isolated.kill();
@@ -231,7 +244,7 @@ mod heavy {
 
     #[test]
     fn isolated_node_restores_no_evicted_session() {
-        let mut zones = Zones::start(Discovery::Sentinels, 1, "--max-idle 1s");
+        let mut zones = Zones::start(Discovery::Sentinels, MAJORITY, "--max-idle 1s");
         eventually("the session is evicted", || {
             let listed = zones.isolated.get("/api/v1/sessions").json();
             (listed["sessions"][0]["state"] == "evicted").then_some(())
@@ -245,7 +258,7 @@ mod heavy {
 
     #[test]
     fn former_primary_that_rejects_writes_loses_nothing() {
-        let mut zones = Zones::start(Discovery::Sentinels, 1, "");
+        let mut zones = Zones::start(Discovery::Sentinels, MAJORITY, "");
         for server in &zones.servers {
             let limits = ["min-replicas-to-write", "1", "min-replicas-max-lag", "2"];
             server.redis.command(&[&["CONFIG", "SET"][..], &limits].concat());
