@@ -141,7 +141,9 @@ fn start_real_node(redis: &Redis) -> (Node, RunningServer) {
         key: links.key(),
         lease: Duration::from_secs(10),
     };
-    let storage = Box::new(RedisStorage::open(&redis.address(), HOUR, identity).unwrap());
+    let storage = Box::new(
+        RedisStorage::open(&redis.address(), HOUR, identity, redis.recovery_dir()).unwrap(),
+    );
     let config = NodeConfig::for_cores(2);
     let node = Node::launch_with(
         &config,
