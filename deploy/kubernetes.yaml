@@ -271,6 +271,7 @@ spec:
         - --workflow-agent=primary-solver
         - --durability=sync
         - --drain-timeout=30s
+        - --recovery-dir=/var/lib/weir/recovery
         - --max-body=32MiB
         - --access=/etc/weir/access/access.yaml
         - --allow-plain-http
@@ -414,6 +415,7 @@ spec:
         - --workflow-agent=verifier
         - --durability=sync
         - --drain-timeout=30s
+        - --recovery-dir=/var/lib/weir/recovery
         - --max-body=32MiB
         - --access=/etc/weir/access/access.yaml
         - --allow-plain-http
@@ -557,6 +559,7 @@ spec:
         - --workflow-agent=cost-aggregator
         - --durability=sync
         - --drain-timeout=30s
+        - --recovery-dir=/var/lib/weir/recovery
         - --max-body=32MiB
         - --access=/etc/weir/access/access.yaml
         - --allow-plain-http

@@ -26,13 +26,13 @@ use weir_runtime::environment::Environment;
 use weir_runtime::origin::Scope;
 use weir_runtime::recorder::{EventSink, Record, Recorder};
 use weir_runtime::stopwatch::WorkCost;
-use weir_runtime::storage::Storage;
 use weir_runtime::timeline::Timeline;
 use weir_session::error::NodeError;
 use weir_simulation::cluster::store::Store;
 use weir_simulation::scenario::StorePlan;
 use weir_solver::advanced::{LinearSystem, Mode, SolverExt};
 use weir_solver::{Options, Solver, gallery};
+use weir_store::SessionLog;
 use weir_stream::frame_channel::ClientSocket;
 
 use crate::shared_storage::SharedStorage;
@@ -100,8 +100,9 @@ impl Machine {
             keys: None,
             fault_injector: None,
         };
-        let folder = self.storage.clone().map(|storage| Box::new(storage) as Box<dyn Storage>);
-        let redis = self.redis.as_ref().map(|store| Box::new(store.mount(id)) as Box<dyn Storage>);
+        let folder = self.storage.clone().map(|storage| Box::new(storage) as Box<dyn SessionLog>);
+        let redis =
+            self.redis.as_ref().map(|store| Box::new(store.mount(id)) as Box<dyn SessionLog>);
         Node::start(&self.config, environment, Placement::OneThread, redis.or(folder))
     }
 

@@ -10,10 +10,11 @@ use weir_policy::access::Tenant;
 use weir_policy::ids::SessionId;
 use weir_policy::roster::{Roster, RosterChange};
 use weir_runtime::clock::Clock;
-use weir_runtime::feed_log::FeedLog;
-use weir_runtime::storage::folder::FolderStorage;
-use weir_runtime::storage::{
-    AcquireOutcome, Storage, StorageError, StorageWrite, StoredSession, WriteFailures, fail_all,
+use weir_store::feed_log::FeedLog;
+use weir_store::folder::FolderStorage;
+use weir_store::{
+    AcquireOutcome, Cluster, SessionLog, SharedSecret, StorageError, StorageWrite, StoredSession,
+    WriteFailures, fail_all,
 };
 
 /// A folder store that successive nodes can share, and whose writes fail as on a full disk while
@@ -46,7 +47,7 @@ impl SharedStorage {
     }
 }
 
-impl Storage for SharedStorage {
+impl SessionLog for SharedStorage {
     fn commit(&mut self, writes: &[StorageWrite]) -> Result<(), WriteFailures> {
         if self.is_full.load(Ordering::Relaxed) {
             return Err(fail_all(writes, &StorageError::new("no space left on device")));
@@ -60,6 +61,14 @@ impl Storage for SharedStorage {
             CommitFault::RequestLost => timeout,
             CommitFault::ResponseLost => commit().and(timeout),
         }
+    }
+
+    fn commit_latency(&self) -> Duration {
+        Duration::ZERO
+    }
+
+    fn describe_failure(&self, error: &StorageError) -> String {
+        error.to_string()
     }
 
     fn roster(
@@ -78,6 +87,10 @@ impl Storage for SharedStorage {
         self.inner.lock().unwrap().sessions()
     }
 
+    fn acquire_all(&mut self) -> Result<Vec<SessionId>, StorageError> {
+        self.sessions()
+    }
+
     fn read(&mut self, session: SessionId) -> Result<Option<StoredSession>, StorageError> {
         self.inner.lock().unwrap().read(session)
     }
@@ -94,4 +107,15 @@ impl Storage for SharedStorage {
             self.inner.lock().unwrap().acquire(session, from_others)
         }
     }
+
+    fn get_or_init_secret(&mut self, candidate: [u8; 32]) -> Result<SharedSecret, StorageError> {
+        self.inner.lock().unwrap().get_or_init_secret(candidate)
+    }
+
+    fn cluster(&mut self) -> Option<&mut dyn Cluster> {
+        None
+    }
+
+    /// Leaves the folder open for the next node.
+    fn close(&mut self) {}
 }

@@ -9,8 +9,8 @@ use weir_node::{Node, NodeParts};
 use weir_policy::ids::{NodeId, PublicKey};
 use weir_runtime::config::NodeConfig;
 use weir_runtime::keyring::Keyring;
-use weir_runtime::storage::Storage;
 use weir_solver::advanced::ByteSize;
+use weir_store::SessionLog;
 use weir_telemetry::TelemetryConfig;
 
 use crate::cli::memory::MemoryLimit;
@@ -73,7 +73,7 @@ impl<'a> Startup<'a> {
         &mut self,
         bound: SocketAddr,
         link_key: PublicKey,
-    ) -> Result<Option<Box<dyn Storage>>, OpenError> {
+    ) -> Result<Option<Box<dyn SessionLog>>, OpenError> {
         let node_name = self.node_name();
         self.arguments.persistence.open_storage(
             node_name.as_deref(),
@@ -88,7 +88,7 @@ impl<'a> Startup<'a> {
     pub(super) fn configure_authentication(
         &mut self,
         bound: SocketAddr,
-        storage: Option<&mut (dyn Storage + 'static)>,
+        storage: Option<&mut (dyn SessionLog + 'static)>,
     ) -> Result<(), ExitCode> {
         self.http.authenticator = self.arguments.access.authenticator(bound, storage)?;
         if let Some(authenticator) = &self.http.authenticator {
@@ -153,7 +153,7 @@ impl<'a> Startup<'a> {
     pub(super) fn launch_node(
         &self,
         bound: SocketAddr,
-        storage: Option<Box<dyn Storage>>,
+        storage: Option<Box<dyn SessionLog>>,
         telemetry: TelemetryConfig,
     ) -> Node {
         let id = NodeId(bound.port());

@@ -9,10 +9,11 @@ use weir_policy::names::NameKey;
 use weir_protocol::storage::record::SessionRecord;
 use weir_runtime::event::Event;
 use weir_runtime::origin::Scope;
-use weir_runtime::storage::{AcquireOutcome, StorageError, StoredSession};
+use weir_runtime::seeded_bug::SeededBug;
 use weir_session::error::NodeError;
 use weir_session::prepared::PreparedSession;
 use weir_session::restore::{self, RecoveryError, RestoredSession};
+use weir_store::{AcquireOutcome, StorageError, StoredSession};
 
 use crate::Node;
 use crate::messages::{
@@ -179,10 +180,10 @@ impl Node {
         let ready = self.replay_stored(store, session, stored).await?;
 
         let RestoredSession { prepared, restored, checkpoint } = ready;
-        let PreparedSession { solver, mut stream, warnings } = prepared;
+        let PreparedSession { solver, stream, warnings } = prepared;
         let tenant = restored.tenant.clone();
         let takeover = restored.is_takeover.then(|| restored.previous_owner.clone());
-        self.restore_name(session, &tenant, &mut stream).await;
+        self.restore_name(session, &tenant, &stream).await;
         store.unreadable.remove(session);
         let open = OpenSession {
             tenant: tenant.clone(),
@@ -247,9 +248,10 @@ impl Node {
         &self,
         store: &StoreHandle,
         session: SessionId,
-        stored: StoredSession,
+        mut stored: StoredSession,
     ) -> Result<RestoredSession, RestoreError> {
         let environment = &self.inner.environment;
+        stored.is_behind &= !environment.has_seeded_bug(SeededBug::RestoresOlderRecords);
         let now = environment.clock.wall();
         let known_key = || self.inner.names.owned(session).map(|name| name.key);
         let key = SessionRecord::peek_name(session, &stored.checkpoint).or_else(known_key);

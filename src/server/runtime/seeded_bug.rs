@@ -46,13 +46,24 @@ pub enum SeededBug {
     VerifiesAgainstInitialSystem,
     /// Sessions are admitted and allowed to grow regardless of the memory limit.
     IgnoresMemoryLimit,
-    /// Sessions are taken over as soon as the owner's lease is missing, although the store may only
-    /// have lost it.
+    /// Sessions are taken over as soon as the owner's lease has expired, even just after an outage.
     TakesOverFromLiveOwner,
     /// A node that has lost its lease keeps serving sessions that other nodes have taken over.
     ContinuesWithoutLease,
-    /// Data that the store has lost is still treated as durable.
+    /// A write is acknowledged as durable although the store has lost the ones before it.
     IgnoresStoreDataLoss,
+    /// An owner ends a session that the store has lost without reporting that.
+    HidesLoss,
+    /// An owner does not save its copy of a session that the store has lost.
+    DiscardsCopy,
+    /// A session is restored from records that its last owner has marked as behind.
+    RestoresOlderRecords,
+    /// A node reports a session as lost when another one has taken it over.
+    ReportsTakeoverAsLoss,
+    /// A new session is stored before its name is bound.
+    StoresBeforeBinding,
+    /// A name is freed although its session is not marked as deleted.
+    FreesNameWithoutMarker,
     /// An update without an idempotency key is retried when its response is lost.
     RetriesUnkeyedUpdates,
     /// A relayed stream skips one frame when it resumes.
@@ -93,18 +104,10 @@ pub enum SeededBug {
     MislabelsSystem,
     /// A watch reads the outputs only after solved states.
     WatchIgnoresErrors,
-    /// A repeated deletion does not outrank a takeover of the state that it deleted.
-    DeletionYieldsToTakeover,
-    /// A name is bound again only if it is free, so that an earlier binding wins.
-    EarlierBindingWins,
-    /// The store counts as complete one lease period after a loss, whether or not it is repaired.
-    IgnoresUnrepairedPeers,
     /// A restored session ends if its first solve fails in a way that ends a new session.
     EndsRestoredSession,
     /// Renewals, takeovers, confirmations and names count without waiting for the replicas.
     AuthorityIgnoresReplicas,
-    /// A repair replaces a diverged history if its own epoch is the later one.
-    LaterEpochWins,
     /// An update stream keeps reading, however many of its updates are pending.
     IgnoresWindow,
     /// The updates that a stream has queued behind a batch are never sent to their session.
@@ -114,7 +117,7 @@ pub enum SeededBug {
 }
 
 impl SeededBug {
-    pub const ALL: [Self; 46] = [
+    pub const ALL: [Self; 48] = [
         Self::AcknowledgesTooEarly,
         Self::PersistsTooLate,
         Self::SkipsDeduplication,
@@ -134,6 +137,12 @@ impl SeededBug {
         Self::TakesOverFromLiveOwner,
         Self::ContinuesWithoutLease,
         Self::IgnoresStoreDataLoss,
+        Self::HidesLoss,
+        Self::DiscardsCopy,
+        Self::RestoresOlderRecords,
+        Self::ReportsTakeoverAsLoss,
+        Self::StoresBeforeBinding,
+        Self::FreesNameWithoutMarker,
         Self::RetriesUnkeyedUpdates,
         Self::RelaysOneTooLate,
         Self::RelaysTwice,
@@ -152,12 +161,8 @@ impl SeededBug {
         Self::MislabelsOutputs,
         Self::MislabelsSystem,
         Self::WatchIgnoresErrors,
-        Self::DeletionYieldsToTakeover,
-        Self::EarlierBindingWins,
-        Self::IgnoresUnrepairedPeers,
         Self::EndsRestoredSession,
         Self::AuthorityIgnoresReplicas,
-        Self::LaterEpochWins,
         Self::IgnoresWindow,
         Self::ForgetsQueuedUpdates,
         Self::RejectsUpdateInDoubt,

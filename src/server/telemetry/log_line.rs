@@ -2,7 +2,6 @@
 
 use tracing::Level;
 use weir_policy::correction::DriftKind;
-use weir_policy::names::displaced_name;
 use weir_protocol::problem::ProblemKind;
 use weir_protocol::stream::frame::EndReason;
 use weir_runtime::event::{Event, LeaveReason, RemovalReason, ServedRequest};
@@ -13,6 +12,7 @@ pub(crate) fn classify(event: &Event) -> Option<(Level, &'static str)> {
         Event::QuantumFailed { .. } | Event::SetupFailed { .. } => (Level::ERROR, "worker_panic"),
         Event::RestoreFailed { .. } => (Level::ERROR, "restore_failed"),
         Event::StoreFailing { .. } => (Level::ERROR, "store_failing"),
+        Event::StoreUnsafe { .. } => (Level::ERROR, "store_unsafe"),
         Event::DurabilityLost { .. } => (Level::ERROR, "durability_lost"),
         Event::LedgerFailed { .. } => (Level::ERROR, "ledger_failed"),
         Event::ReplicaMismatch { .. } => (Level::ERROR, "replica_mismatch"),
@@ -26,7 +26,8 @@ pub(crate) fn classify(event: &Event) -> Option<(Level, &'static str)> {
         Event::StoreErased => (Level::ERROR, "store_erased"),
         Event::LeaseRegained => (Level::INFO, "lease_regained"),
         Event::SessionLost { .. } => (Level::ERROR, "session_lost"),
-        Event::NameLost { .. } => (Level::ERROR, "name_lost"),
+        Event::CopySaved { .. } => (Level::WARN, "copy_saved"),
+        Event::CopyFailed { .. } => (Level::ERROR, "copy_failed"),
         Event::AccessSuspended => (Level::ERROR, "access_suspended"),
         Event::AccessResumed => (Level::INFO, "access_resumed"),
         Event::MessageDenied(..) => (Level::WARN, "request_denied"),
@@ -47,6 +48,7 @@ pub(crate) fn classify(event: &Event) -> Option<(Level, &'static str)> {
         Event::SessionRestored { .. } => (Level::INFO, "session_restored"),
         Event::SessionRemoved { .. } => (Level::INFO, "session_removed"),
         Event::StoreRecovered => (Level::INFO, "store_recovered"),
+        Event::StoreSafe => (Level::INFO, "store_safe"),
         Event::QuorumRecovered { .. } => (Level::INFO, "quorum_recovered"),
         Event::PeerFound { .. } => (Level::INFO, "peer_found"),
         Event::DrainStarted { .. } => (Level::INFO, "drain_started"),
@@ -101,6 +103,8 @@ pub(crate) fn message(event: &Event) -> String {
         Event::RestoreFailed { error, .. } => format!("cannot restore the session: {error}"),
         Event::StoreFailing { error } => format!("cannot use the store: {error}"),
         Event::StoreRecovered => "the store works again".to_owned(),
+        Event::StoreUnsafe { reason } => reason.clone(),
+        Event::StoreSafe => "the settings of Redis are safe again".to_owned(),
         Event::DurabilityLost { error, .. } => format!("cannot persist the session: {error}"),
         Event::LedgerFailed { error } => format!("cannot write the validator's ledger: {error}"),
         Event::ReplicaMismatch { version, .. } => {
@@ -171,18 +175,11 @@ pub(crate) fn message(event: &Event) -> String {
         }
         Event::StoreErased => "the store has lost all of its data".to_owned(),
         Event::LeaseRegained => "the lease is valid again".to_owned(),
-        Event::SessionLost { discarded: Some(versions), .. } => format!(
-            "the store has another history of the session, so this node discards its durable \
-             versions after {}, up to {}",
-            versions.after.0, versions.last.0
-        ),
-        Event::SessionLost { discarded: None, .. } => {
-            "the store has lost a session that is not in memory, or its latest updates".to_owned()
+        Event::SessionLost { .. } => {
+            "the store has lost durable updates, so the session has ended".to_owned()
         }
-        Event::NameLost { session, name, holder } => format!(
-            "the name `{name}` belongs to session {holder}, so this session is now `{}`",
-            displaced_name(*session)
-        ),
+        Event::CopySaved { location, .. } => format!("the lost session is saved in {location}"),
+        Event::CopyFailed { error, .. } => format!("the lost session cannot be saved: {error}"),
         Event::MessageDenied(problem, _) => format!("message denied: {}", problem.title()),
         Event::RequestServed(request) => {
             let ServedRequest { method, route, status, problem, elapsed, .. } = &**request;
@@ -208,11 +205,16 @@ pub(crate) fn hint(event: &Event) -> Option<&'static str> {
         Event::StoreFailing { .. } | Event::DurabilityLost { .. } | Event::LeaseExpired => {
             "check that the disk or Redis of --store is reachable and has free space"
         }
-        Event::SessionLost { .. } => {
-            "have its client check or recreate it, and make Redis persist its data"
+        Event::SessionLost { .. } | Event::StoreErased => {
+            "restore the copies that `copy_saved` names, and other sessions from a backup"
         }
-        Event::NameLost { .. } => "export the session if its updates are needed, and delete it",
-        Event::StoreErased => "have clients check their sessions, and make Redis persist its data",
+        Event::StoreUnsafe { .. } => "correct the settings, because no node can start until then",
+        Event::CopySaved { .. } => {
+            "delete what remains of the session, and pass this file to `weir restore`"
+        }
+        Event::CopyFailed { .. } => {
+            "make the folder writable, and do not stop this node before `copy_saved`"
+        }
         Event::LedgerFailed { .. } => "check the disk that holds the validator's key",
         Event::ReplicaMismatch { .. }
         | Event::DriftDetected { kind: DriftKind::Corrupted | DriftKind::Untracked, .. } => {

@@ -5,8 +5,9 @@ mod simulated;
 
 use std::process::Command;
 
-use weir_runtime::storage::folder::FolderStorage;
+use weir_store::folder::FolderStorage;
 
+use crate::support::http::process::STATE_HOME;
 use crate::support::storage::check_contract;
 
 #[test]
@@ -27,6 +28,7 @@ fn errors_never_print_the_store_password() {
         let output = Command::new(env!("CARGO_BIN_EXE_weir"))
             .args(["serve", "--port", "0", "--parent", "0"])
             .env("WEIR_STORE", address)
+            .env("XDG_STATE_HOME", STATE_HOME)
             .output()
             .unwrap();
         let stderr = String::from_utf8(output.stderr).unwrap();

@@ -14,8 +14,8 @@ use rustix::process::Signal;
 use serde_json::Value;
 use weir_policy::ids::PublicKey;
 use weir_runtime::config::NodeConfig;
-use weir_runtime::storage::Storage;
-use weir_runtime::storage::redis::{NodeIdentity, RedisStorage};
+use weir_store::SessionLog;
+use weir_store::redis::{NodeIdentity, RedisStorage};
 
 use crate::support::http::process::Process;
 use crate::support::redis::Redis;
@@ -49,7 +49,7 @@ pub(crate) struct Owner {
 impl Owner {
     /// Starts Redis and an owner node with additional `weir serve` arguments.
     pub(crate) fn start(arguments: &[&str]) -> Self {
-        let redis = Redis::with_settings(vec!["--appendfsync".into(), "no".into()]);
+        let redis = Redis::start();
         let mut command = Command::new(env!("CARGO_BIN_EXE_weir"));
         command.args(["serve", "--port", "0", "--store", &redis.address()]).args(arguments);
         Self { process: Process::spawn_and_await_listening(&mut command), redis }
@@ -102,7 +102,7 @@ impl Owner {
         address: SocketAddr,
         is_encrypted: bool,
         key: PublicKey,
-    ) -> Box<dyn Storage> {
+    ) -> Box<dyn SessionLog> {
         let identity = NodeIdentity {
             name: "front".into(),
             address,
@@ -112,9 +112,9 @@ impl Owner {
             lease: LEASE,
             key,
         };
-        Box::new(
-            RedisStorage::open(&self.store_url(), Duration::from_secs(3_600), identity).unwrap(),
-        )
+        let time_to_live = Duration::from_secs(3_600);
+        let copies = self.redis.recovery_dir();
+        Box::new(RedisStorage::open(&self.store_url(), time_to_live, identity, copies).unwrap())
     }
 }
 

@@ -17,10 +17,10 @@ use weir_protocol::stream::follow::Follow;
 use weir_protocol::stream::ndjson::write_frame;
 use weir_runtime::config::NodeConfig;
 use weir_runtime::links::tls::TlsLinks;
-use weir_runtime::storage::redis::{NodeIdentity, RedisStorage};
 use weir_simulation::runner;
 use weir_simulation::scenario::Scenario;
 use weir_solver::{MethodName, gallery};
+use weir_store::redis::{NodeIdentity, RedisStorage};
 use weir_stream::frame_channel::{ClientSocket, FrameReceiver};
 
 use crate::support::live_sessions::{accepted, add_cost, live_session};
@@ -141,7 +141,9 @@ fn start_real_node(redis: &Redis) -> (Node, RunningServer) {
         key: links.key(),
         lease: Duration::from_secs(10),
     };
-    let storage = Box::new(RedisStorage::open(&redis.address(), HOUR, identity).unwrap());
+    let storage = Box::new(
+        RedisStorage::open(&redis.address(), HOUR, identity, redis.recovery_dir()).unwrap(),
+    );
     let config = NodeConfig::for_cores(2);
     let node = Node::launch_with(
         &config,

@@ -16,8 +16,8 @@ use weir_runtime::event::Event;
 use weir_runtime::measurement::Measurement;
 use weir_runtime::moment::Moment;
 use weir_runtime::origin::Scope;
-use weir_runtime::storage::StorageError;
 use weir_session::error::NodeError;
+use weir_store::StorageError;
 use weir_telemetry::{Gauges, LATENCY_WINDOW, LatencyCounts, Telemetry};
 
 use crate::Node;
@@ -71,6 +71,7 @@ impl Node {
         let store = self.inner.store.as_ref().map(|store| StoreStatus {
             durability: store.durability.as_str(),
             failing: store.health.is_failing() || self.outdated_ms().is_some(),
+            unsafe_settings: store.health.is_unsafe(),
             unreadable_sessions: store.unreadable.count(),
             damaged_feeds: self.inner.feeds.damaged_feeds(),
             restored_sessions: store.restored.load(Ordering::Relaxed),

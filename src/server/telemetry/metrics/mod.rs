@@ -78,7 +78,7 @@ impl Metrics {
                 metrics.takeovers.inc_by((*is_takeover).into());
             }
             Event::StoreErased => metrics.store_erasures.inc(),
-            Event::SessionLost { .. } | Event::NameLost { .. } => metrics.sessions_lost.inc(),
+            Event::SessionLost { .. } => metrics.sessions_lost.inc(),
             Event::RestoreFailed { .. } => metrics.restore_failures.inc(),
             Event::SlowIteration { .. } => metrics.slow_iterations.inc(),
             Event::DriftDetected { kind, .. } => count(&metrics.drift, kind.as_str()),
@@ -89,6 +89,8 @@ impl Metrics {
             }
             Event::StoreFailing { .. } => metrics.store_failing.set(1.0),
             Event::StoreRecovered => metrics.store_failing.set(0.0),
+            Event::StoreUnsafe { .. } => metrics.store_unsafe.set(1.0),
+            Event::StoreSafe => metrics.store_unsafe.set(0.0),
             Event::DurabilityLost { .. } => metrics.durability_lost.inc(),
             Event::PeerLost { .. } => metrics.peers_lost.inc(),
             Event::LinkRejected { .. } => metrics.links_rejected.inc(),
@@ -106,6 +108,8 @@ impl Metrics {
             | Event::HeartbeatSent { .. }
             | Event::SessionEvicted { .. }
             | Event::SessionRemoved { .. }
+            | Event::CopySaved { .. }
+            | Event::CopyFailed { .. }
             | Event::DrainStarted { .. }
             | Event::PeerFound { .. }
             | Event::LeaseExpired

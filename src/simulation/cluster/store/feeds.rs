@@ -8,10 +8,10 @@ use std::time::Duration;
 use weir_policy::access::Tenant;
 use weir_policy::ids::FeedPosition;
 use weir_protocol::feeds::FeedSummary;
-use weir_runtime::feed_log::{
+use weir_store::feed_log::{
     AppendOutcome, AppendResult, FeedError, FeedId, FeedLog, FollowerId, Hold, NewEntry, Page,
 };
-use weir_runtime::storage::local_feeds::LocalFeeds;
+use weir_store::local_feeds::LocalFeeds;
 
 use super::connections::Connection;
 use super::replication::Undo;
@@ -110,7 +110,7 @@ impl FeedLog for MountedFeeds {
     }
 
     fn followers(&mut self) -> Result<BTreeMap<FeedId, Vec<FollowerId>>, FeedError> {
-        // Every node asks at startup. A call would count as evidence that it can reach the store.
+        // Every node asks at startup. Without feeds, an outage then need not delay it.
         if self.store.contents().feeds.0.is_none() {
             return Ok(BTreeMap::new());
         }

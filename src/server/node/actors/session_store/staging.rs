@@ -6,8 +6,8 @@ use weir_protocol::feeds::FeedCursor;
 use weir_protocol::storage::record::{
     CloseMarker, SessionRecord, UpdateRecord, close_marker_to_bytes, updates_to_bytes,
 };
-use weir_runtime::storage::{StorageError, StorageWrite};
 use weir_session::messages::{Persist, StoreWrite};
+use weir_store::{StorageError, StorageWrite};
 
 use super::pending::PendingAck;
 use super::{OwnedSession, SessionStore};
@@ -30,8 +30,11 @@ impl SessionStore {
             ack.resolve(Ok(())).send();
             return;
         }
-        if self.fenced.contains(session) {
-            ack.resolve(Err(StorageError::Fenced)).send();
+        if let Some(error) = self.departure(session) {
+            if let (StorageError::Lost, StoreWrite::Checkpoint(record)) = (&error, contents) {
+                self.save_copy(*record);
+            }
+            ack.resolve(Err(error)).send();
             return;
         }
 

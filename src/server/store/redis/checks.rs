@@ -1,0 +1,73 @@
+//! Checks that a node may use a store: the format must match, and the node's address must be free.
+
+use std::io::{Read, Write};
+use std::net::{SocketAddr, TcpStream};
+use std::time::Duration;
+
+use ::redis::Cmd;
+
+use super::connection::{RedisConnection, parse_reply, script};
+use super::leases::Nodes;
+use super::scripts::FORMAT;
+use crate::StorageError;
+use crate::layout::REDIS_LAYOUTS;
+
+/// Timeout for probing whether another server is running at this node's address.
+const HEALTH_CHECK_TIMEOUT: Duration = Duration::from_millis(500);
+
+/// Marks the store with the current layout. Fails if this version cannot open it, or if a node of an
+/// earlier version still uses it, which could not take over the sessions of this one.
+pub(super) fn check_store_format(connection: &mut RedisConnection) -> Result<(), StorageError> {
+    let mark: String = parse_reply(connection.query(&mark_command(""))?)?;
+    if REDIS_LAYOUTS.check(&mark)? == REDIS_LAYOUTS.current() {
+        return Ok(());
+    }
+
+    let nodes = Nodes::parse(connection.query(&Nodes::read_command()))?;
+    let is_running =
+        |address: &&SocketAddr| nodes.valid(**address).is_some() && is_reachable(**address);
+    if let Some(address) = nodes.leases.keys().find(is_running) {
+        return Err(StorageError::new(format!(
+            "the node at {address} runs an earlier version of weir, with store format {mark}; stop \
+             all nodes of that version first"
+        )));
+    }
+    let mark: String = parse_reply(connection.query(&mark_command(&mark))?)?;
+    REDIS_LAYOUTS.check(&mark).map(drop)
+}
+
+fn mark_command(replaced: &str) -> Cmd {
+    let mut command = script(&FORMAT, &["weir:format".to_owned()]);
+    command.arg(REDIS_LAYOUTS.current()).arg(replaced);
+    command
+}
+
+/// Fails if a running node already holds a lease for this node's address. A stale lease left by a
+/// killed node is ignored, because nothing responds at the address.
+pub(super) fn check_address_unused(
+    connection: &mut RedisConnection,
+    address: SocketAddr,
+) -> Result<(), StorageError> {
+    let nodes = Nodes::parse(connection.query(&Nodes::read_command()))?;
+    if let Some(node) = nodes.valid(address)
+        && is_reachable(address)
+    {
+        return Err(StorageError::new(format!(
+            "another node, on host {}, is already running at {address}; set `--advertise` to this \
+             node's own address",
+            node.lease.host
+        )));
+    }
+    Ok(())
+}
+
+/// Returns whether a server at `address` responds within [`HEALTH_CHECK_TIMEOUT`].
+fn is_reachable(address: SocketAddr) -> bool {
+    let probe = || -> std::io::Result<usize> {
+        let mut socket = TcpStream::connect_timeout(&address, HEALTH_CHECK_TIMEOUT)?;
+        socket.set_read_timeout(Some(HEALTH_CHECK_TIMEOUT))?;
+        socket.write_all(b"GET /api/v1/health HTTP/1.0\r\n\r\n")?;
+        socket.read(&mut [0; 16])
+    };
+    probe().is_ok_and(|read| read > 0)
+}

@@ -1,0 +1,256 @@
+//! Leases in Redis. They have their own connection, so that a renewal never waits behind data, and
+//! are renewed even if Redis is out of memory.
+//!
+//! | key | contents |
+//! |---|---|
+//! | `weir:{nodes}` | hash: `EXPIRY KEY JSON` by node address |
+//! | `weir:{nodes}:secret` | the time of its creation, and the secret for signed links |
+//!
+//! Times are on the clock of Redis. An expired lease stays until its node's sessions are taken over.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use ::redis::Cmd;
+use weir_policy::ids::PublicKey;
+
+use super::connection::{RedisConnection, Reply, parse_reply, script};
+use super::identity::{Lease, NodeIdentity};
+use super::primaries::{MarkerKeys, Primaries, PrimaryChange};
+use super::scripts::{LEASES, SECRET};
+use super::settings::{Safety, SettingsCheck};
+use crate::{LeaseRenewal, LeaseStore, Peer, SharedSecret, StorageError};
+
+const NODES_KEY: &str = "weir:{nodes}";
+
+/// Shortest timeout for a renewal, so that a short lease tolerates a busy Redis.
+const MIN_TIMEOUT: Duration = Duration::from_millis(500);
+
+/// What a node's lease connection publishes on behalf of its data connection.
+#[derive(Default)]
+pub(crate) struct Published {
+    pub sessions: AtomicUsize,
+    /// The secret for signed links, if the node uses one.
+    pub secret: OnceLock<DatedSecret>,
+}
+
+pub(crate) struct DatedSecret {
+    pub secret: SharedSecret,
+    /// The time of its creation, in microseconds on the clock of Redis.
+    pub created: u64,
+}
+
+/// The leases of all nodes at one moment.
+pub(crate) struct Nodes {
+    /// Includes those that have expired.
+    pub leases: BTreeMap<SocketAddr, NodeLease>,
+    /// The lease that the command addressed, as it was before.
+    previous: Option<NodeLease>,
+}
+
+/// A lease as it was read from Redis.
+pub(crate) struct NodeLease {
+    pub lease: Lease,
+    /// The time until it expires, which is zero if it has.
+    pub remaining: Duration,
+}
+
+impl NodeLease {
+    /// Parses `EXPIRY KEY JSON`.
+    fn parse(text: &str, now_ms: u64) -> Option<Self> {
+        let (expiry_ms, rest) = text.split_once(' ')?;
+        let (_key, json) = rest.split_once(' ')?;
+        let remaining_ms = expiry_ms.parse::<u64>().ok()?.saturating_sub(now_ms);
+        let lease = serde_json::from_str(json).ok()?;
+        Some(Self { lease, remaining: Duration::from_millis(remaining_ms) })
+    }
+
+    fn is_valid(&self) -> bool {
+        !self.remaining.is_zero()
+    }
+}
+
+impl Nodes {
+    pub(crate) fn read_command() -> Cmd {
+        let mut command = script(&LEASES, &[NODES_KEY.to_owned()]);
+        command.arg("read");
+        command
+    }
+
+    /// Returns the command that removes the lease of `address` if it has expired.
+    pub(crate) fn forget_command(address: SocketAddr) -> Cmd {
+        action("forget", address)
+    }
+
+    pub(crate) fn parse(reply: Reply) -> Result<Self, StorageError> {
+        let (now_ms, previous, fields): (u64, String, BTreeMap<String, String>) =
+            parse_reply(reply?)?;
+        let leases = fields.iter().filter_map(|(address, text)| {
+            Some((address.parse().ok()?, NodeLease::parse(text, now_ms)?))
+        });
+        Ok(Self { leases: leases.collect(), previous: NodeLease::parse(&previous, now_ms) })
+    }
+
+    /// Returns the lease of `address`, unless it has expired.
+    pub(crate) fn valid(&self, address: SocketAddr) -> Option<&NodeLease> {
+        self.leases.get(&address).filter(|node| node.is_valid())
+    }
+
+    /// Returns the nodes that have a valid lease, except for the one at `local`.
+    fn peers_of(&self, local: SocketAddr) -> Vec<Peer> {
+        self.leases
+            .iter()
+            .filter(|(address, node)| **address != local && node.is_valid())
+            .map(|(address, node)| node.lease.to_peer(*address, node.remaining))
+            .collect()
+    }
+}
+
+/// One node's access to the leases.
+pub(crate) struct RedisLeases {
+    connection: RedisConnection,
+    settings: SettingsCheck,
+    identity: NodeIdentity,
+    published: Arc<Published>,
+    /// The number of connects that the previous renewal saw.
+    connects: u64,
+    /// The primaries as they were last read.
+    primaries: Primaries,
+    marker_keys: MarkerKeys,
+    /// Whether the previous renewal failed.
+    has_failed: bool,
+}
+
+impl RedisLeases {
+    /// Creates the access with a connection of its own to the Redis of `data`, which has `primaries`.
+    pub(crate) fn new(
+        data: &RedisConnection,
+        primaries: Primaries,
+        identity: NodeIdentity,
+        published: Arc<Published>,
+    ) -> Self {
+        Self {
+            connection: data.duplicate_with_timeout(timeout(&identity)),
+            settings: SettingsCheck::new(),
+            identity,
+            published,
+            connects: 0,
+            primaries,
+            marker_keys: MarkerKeys::default(),
+            has_failed: false,
+        }
+    }
+
+    /// Reads the primaries again, and returns how they have changed.
+    fn refresh_primaries(&mut self) -> Result<PrimaryChange, StorageError> {
+        let timeout = timeout(&self.identity);
+        let primaries = match Primaries::read(&mut self.connection, &mut self.marker_keys, timeout)
+        {
+            Ok(primaries) => primaries,
+            // In a Redis Cluster, a primary that does not respond must not cost the lease.
+            Err(_) if self.connection.is_cluster() => return Ok(PrimaryChange::None),
+            Err(error) => return Err(error),
+        };
+        let earlier = std::mem::replace(&mut self.primaries, primaries);
+        Ok(self.primaries.change_since(&earlier))
+    }
+
+    /// Stores `lease` and the secret, and returns all leases once the replicas have them too.
+    fn store_lease(&mut self, lease: &Lease) -> Result<Nodes, StorageError> {
+        let json = serde_json::to_string(lease).expect("a lease is always serializable");
+        let mut renew = action("renew", self.identity.address);
+        renew.arg(key_text(lease.key)).arg(lease.lease_ms).arg(json);
+
+        let published = self.published.secret.get();
+        let mut commands = vec![renew];
+        if let Some(DatedSecret { secret, created }) = published {
+            commands.push(secret_command(secret.get(), *created));
+        }
+        let mut replies = self.connection.write_all(&commands)?;
+
+        let nodes = Nodes::parse(replies.remove(0))?;
+        if let Some(published) = published
+            && let Some(reply) = replies.pop()
+        {
+            let (secret_in_force, _) = parse_secret(reply)?;
+            published.secret.set(secret_in_force);
+        }
+        Ok(nodes)
+    }
+
+    /// Renews the lease, and compares the primaries with those of the previous renewal.
+    fn try_renew(&mut self) -> Result<LeaseRenewal, StorageError> {
+        let lease = self.identity.to_lease(self.published.sessions.load(Ordering::Relaxed));
+        let nodes = self.store_lease(&lease)?;
+        let change = self.refresh_primaries()?;
+        let has_reconnected = self.connects != self.connection.connects;
+        self.connects = self.connection.connects;
+
+        // Outside a cluster, the first connection that reaches a new primary has reset the others.
+        if self.has_failed || (change != PrimaryChange::None && self.connection.is_cluster()) {
+            self.connection.reset_others();
+        }
+
+        let safety = self.settings.run(self.connection.url(), &self.primaries);
+        let was_held = nodes
+            .previous
+            .as_ref()
+            .is_some_and(|previous| previous.lease.run == self.identity.run && previous.is_valid());
+        Ok(LeaseRenewal {
+            local: lease.to_peer(self.identity.address, self.identity.lease),
+            peers: nodes.peers_of(self.identity.address),
+            has_store_changed: has_reconnected || change != PrimaryChange::None,
+            was_held,
+            was_erased: change == PrimaryChange::Erasure,
+            is_full: self.primaries.is_any_full(),
+            is_unsafe: matches!(safety, Safety::Unsafe(_)),
+            warnings: Vec::from_iter(safety.warning()),
+        })
+    }
+}
+
+/// Returns the timeout for each step of a renewal. It leaves time for another attempt on a new
+/// connection before the lease expires.
+fn timeout(identity: &NodeIdentity) -> Duration {
+    MIN_TIMEOUT.max(identity.lease / 3)
+}
+
+impl LeaseStore for RedisLeases {
+    fn renew(&mut self) -> Result<LeaseRenewal, StorageError> {
+        let renewal = self.try_renew();
+        self.has_failed = renewal.is_err();
+        renewal
+    }
+
+    fn end(&mut self, address: SocketAddr, key: PublicKey) -> Result<(), StorageError> {
+        self.connection.query(action("end", address).arg(key_text(key))).map(drop)
+    }
+}
+
+fn action(name: &str, address: SocketAddr) -> Cmd {
+    let mut command = script(&LEASES, &[NODES_KEY.to_owned()]);
+    command.arg(name).arg(address.to_string());
+    command
+}
+
+fn key_text(key: PublicKey) -> String {
+    key.0.iter().map(|byte| format!("{byte:02x}")).collect()
+}
+
+/// Returns the command that offers `secret`. `created` is 0 for a new one.
+pub(crate) fn secret_command(secret: [u8; 32], created: u64) -> Cmd {
+    let mut command = script(&SECRET, &[format!("{NODES_KEY}:secret")]);
+    command.arg(created).arg(&secret[..]);
+    command
+}
+
+/// Returns the secret in force and the time of its creation.
+pub(crate) fn parse_secret(reply: Reply) -> Result<([u8; 32], u64), StorageError> {
+    let (created, secret): (u64, Vec<u8>) = parse_reply(reply?)?;
+    let invalid =
+        |_| StorageError::new(format!("invalid Redis key `{NODES_KEY}:secret`; delete it"));
+    Ok((secret.try_into().map_err(invalid)?, created))
+}
