@@ -30,21 +30,26 @@ impl Signer {
     }
 
     fn certify(&self, x: f64, relative_residual_bound: f64) -> Certificate {
+        self.certify_system(&[200.0], &[x], relative_residual_bound)
+    }
+
+    fn certify_system(&self, b: &[f64], x: &[f64], relative_residual_bound: f64) -> Certificate {
+        let b_norm = b.iter().map(|value| value * value).sum::<f64>().sqrt();
         let statement = Statement {
             validators_digest: self.validators.digest(),
             session_id: SessionId::from_random_bits(1),
             system_version: SystemVersion(0),
             matrix_digest: matrix_digest(&self.matrix),
-            vector_digest: vector_digest(&[200.0]),
-            solution_digest: vector_digest(&[x]),
-            unknowns: 1,
-            residual_norm_bound: 200.0 * relative_residual_bound,
+            vector_digest: vector_digest(b),
+            solution_digest: vector_digest(x),
+            unknowns: x.len() as u64,
+            residual_norm_bound: b_norm * relative_residual_bound,
             relative_residual_bound,
             nonce: String::new(),
         };
         let signature = self.key.sign(&statement.signed_bytes(VoteKind::Confirmed));
         let signatures = vec![ValidatorSignature { validator: "node".into(), signature }];
-        Certificate { statement, signatures, x: Some(Arc::new(vec![x])) }
+        Certificate { statement, signatures, x: Some(Arc::new(x.to_vec())) }
     }
 
     fn requirements(&self) -> Requirements<'_> {
@@ -72,6 +77,22 @@ fn residual_above_the_tolerance_is_rejected() {
         assert!(matches!(verdict, Err(CertificateError::AboveTolerance { .. })), "{verdict:?}");
     }
     assert!(matches!(check(52.9, 1e-9, None), Err(CertificateError::FalseBound(_))));
+}
+
+#[test]
+fn penalty_row_does_not_hide_the_residual_of_another_row() {
+    let matrix = CsrMatrix::new((2, 2), vec![0, 1, 2], vec![0, 1], vec![1e12, 2.0]);
+    let signer = Signer { matrix, ..Signer::new() };
+    let b = [1e12, 200.0];
+    let required = Requirements { b: Expected::Equal(&b), ..signer.requirements() };
+    let check = |x: [f64; 2]| verify(&signer.certify_system(&b, &x, 1e-9), required);
+
+    assert_eq!(check([1.0, 100.000_000_1]), Ok(()));
+    let verdict = check([1.0, 0.5]);
+    assert!(
+        matches!(verdict, Err(CertificateError::RowAboveTolerance { row: 1, .. })),
+        "{verdict:?}"
+    );
 }
 
 #[test]

@@ -145,6 +145,19 @@ test('a residual above the tolerance is rejected', async () => {
   assert.ok(Math.abs(x[150] - 100) > 1);
 });
 
+test('a penalty row does not hide the residual of the others', async () => {
+  const b = Array(250).fill(1);
+  const A = b.map((_, row) => b.map((_, col) => [2.01, -1][Math.abs(row - col)] ?? 0));
+  A[0][0] = b[0] = 1e12;
+  const verify = async options => {
+    const system = await server.live(A, b, { certified: true, ...options });
+    return weir.verifyCertificate(await system.certificate(), cluster.validators, { A, b });
+  };
+
+  await assert.rejects(verify({ method: 'jacobi', tolerance: 0.9, updateTolerance: 0 }), /residual of row/);
+  assert.ok(Math.abs((await verify({})).x[125] - 100) < 0.01);
+});
+
 test('a session that is not certified has no certificate', async () => {
   const system = await server.live([[1]], [1]);
   await assert.rejects(system.certificate(), { code: 'not-certified' });

@@ -69,12 +69,17 @@ pub enum CertificateError {
     NoSolution,
     #[error("the validators signed a false bound: the actual residual norm is {0:.2e}")]
     FalseBound(f64),
+    #[error(
+        "the residual of row {row} is {residual:.3e} relative to that row, which exceeds the \
+         tolerance {tolerance:e}"
+    )]
+    RowAboveTolerance { row: usize, residual: f64, tolerance: f64 },
 }
 
 /// Verifies that a quorum has signed that `x` solves the caller's system within the tolerance.
 ///
 /// If the caller has `A` and `b`, the residual is also recomputed, so that the validators need not be
-/// trusted. O(nnz).
+/// trusted, and each row must meet the tolerance. O(nnz).
 ///
 /// # Errors
 /// Returns the first check that fails.
@@ -86,14 +91,20 @@ pub fn verify(
     check_signatures(certificate, required.validators)?;
     check_nonce(statement, required.nonce)?;
     check_system(statement, required)?;
-    check_tolerance(statement, required.tolerance)?;
+    let tolerance = required.tolerance.unwrap_or(Options::default().tolerance);
+    check_tolerance(statement, tolerance)?;
 
     let embedded = certificate.x.as_deref().map(Vec::as_slice);
     let x = required.x.or(embedded).ok_or(CertificateError::NoSolution)?;
     for x in required.x.into_iter().chain(embedded) {
         compare(statement, "solution", x.len(), statement.solution_digest, vector_digest(x))?;
     }
-    check_residual(statement, required, x)
+
+    if let (Expected::Equal(matrix), Expected::Equal(b)) = (required.matrix, required.b) {
+        check_residual(statement, matrix, b, x)?;
+        check_rows(matrix, b, x, tolerance)?;
+    }
+    Ok(())
 }
 
 /// Checks all signatures, even those beyond the quorum.
@@ -151,8 +162,7 @@ fn check_system(statement: &Statement, required: Requirements<'_>) -> Result<(),
     Ok(())
 }
 
-fn check_tolerance(statement: &Statement, tolerance: Option<f64>) -> Result<(), CertificateError> {
-    let tolerance = tolerance.unwrap_or(Options::default().tolerance);
+fn check_tolerance(statement: &Statement, tolerance: f64) -> Result<(), CertificateError> {
     let bound = statement.relative_residual_bound;
     // A NaN on either side fails this comparison.
     if bound <= tolerance {
@@ -162,20 +172,41 @@ fn check_tolerance(statement: &Statement, tolerance: Option<f64>) -> Result<(), 
     }
 }
 
-/// Recomputes the residual of `x`, if the caller has the whole system.
+/// Checks the signed bounds against the residual of `x`.
 fn check_residual(
     statement: &Statement,
-    required: Requirements<'_>,
+    matrix: &CsrMatrix,
+    b: &[f64],
     x: &[f64],
 ) -> Result<(), CertificateError> {
-    let (Expected::Equal(matrix), Expected::Equal(b)) = (required.matrix, required.b) else {
-        return Ok(());
-    };
     // No true bound exists for an invalid system, such as one with an infinite entry.
     let system = LinearSystem::new(matrix.clone(), b.to_vec())
         .map_err(|_| CertificateError::FalseBound(f64::INFINITY))?;
     let found = Replica::from(system).residual_bounds(x);
     if statement.covers(found) { Ok(()) } else { Err(CertificateError::FalseBound(found.norm)) }
+}
+
+/// Checks the row-wise criterion of a solve. In the signed norm, one large row can hide all others.
+fn check_rows(
+    matrix: &CsrMatrix,
+    b: &[f64],
+    x: &[f64],
+    tolerance: f64,
+) -> Result<(), CertificateError> {
+    let x_max = x.iter().fold(0.0, |max, value| value.abs().max(max));
+    for (row, entries) in matrix.outer_iterator().enumerate() {
+        let product: f64 = entries.iter().map(|(col, value)| value * x[col]).sum();
+        let norm: f64 = entries.data().iter().map(|value| value.abs()).sum();
+        let scale = norm * x_max + b[row].abs();
+        let rounding = (entries.nnz() + 1) as f64 * f64::EPSILON;
+
+        let residual = (b[row] - product).abs();
+        if residual > (tolerance + rounding) * scale {
+            let residual = residual / scale;
+            return Err(CertificateError::RowAboveTolerance { row, residual, tolerance });
+        }
+    }
+    Ok(())
 }
 
 /// Checks that the caller's `part`, which has `rows` rows and the digest `found`, is the signed one.

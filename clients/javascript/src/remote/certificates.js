@@ -64,6 +64,7 @@ export async function verifyCertificate(certificate, list, expected = {}) {
   checkRequest(statement, expected);
   if (system) checkSystem(system, statement);
   checkSolution(x, statement, tolerance);
+  if (system) checkRows(system, x, tolerance);
 
   return {
     x: Float64Array.from(x),
@@ -78,7 +79,10 @@ export async function verifyCertificate(certificate, list, expected = {}) {
 function toExpectedSystem(expected) {
   const { A, b, anySystem = false } = expected;
   if (anySystem === true && A === undefined && b === undefined) return undefined;
-  if (anySystem === false && A !== undefined && b !== undefined) return toSystem(A, b);
+  if (anySystem === false && A !== undefined && b !== undefined) {
+    const system = toSystem(A, b);
+    return { nonzeros: toNonzeros(system), b: system.b };
+  }
   throw invalid('invalid-request', 'options', 'either `A` and `b`, or `anySystem: true`', describe(expected));
 }
 
@@ -152,7 +156,7 @@ function checkRequest(statement, { nonce = statement.nonce, sessionId = statemen
 
 function checkSystem(system, statement) {
   const version = `version ${statement.system_version}`;
-  if (matrixDigest(system) !== statement.matrix_digest) throw reject(`A differs from that of ${version}`);
+  if (matrixDigest(system.nonzeros) !== statement.matrix_digest) throw reject(`A differs from that of ${version}`);
   if (vectorDigest(system.b) !== statement.vector_digest) throw reject(`b differs from that of ${version}`);
 }
 
@@ -165,16 +169,27 @@ function checkSolution(x, statement, tolerance) {
     throw reject(`the certified relative residual ${bound.toPrecision(4)} exceeds the tolerance ${tolerance}`);
 }
 
-/** Hashes the nonzero entries in row-major order, each as its row, column and value. Duplicates are summed. */
-function matrixDigest(system) {
-  const entries = [];
-  for (const entry of toEntries(system).sort((left, right) => left.row - right.row || left.col - right.col)) {
-    const previous = entries.at(-1);
-    if (previous?.row === entry.row && previous.col === entry.col) previous.value += entry.value;
-    else entries.push(entry);
+/** Checks the row-wise criterion of a solve. In the signed norm, one large row can hide all others. */
+function checkRows({ nonzeros, b }, x, tolerance) {
+  const xMax = x.reduce((max, value) => Math.max(max, Math.abs(value)), 0);
+  const rows = Array.from(b, value => ({ residual: value, scale: Math.abs(value), terms: 1 }));
+  for (const { row, col, value } of nonzeros) {
+    rows[row].residual -= value * x[col];
+    rows[row].scale += Math.abs(value) * xMax;
+    rows[row].terms++;
   }
 
-  const nonzeros = entries.filter(({ value }) => value !== 0);
+  for (const [row, { residual, scale, terms }] of rows.entries()) {
+    if (Math.abs(residual) <= (tolerance + terms * Number.EPSILON) * scale) continue;
+    const relative = (Math.abs(residual) / scale).toPrecision(4);
+    throw reject(
+      `the residual of row ${row} is ${relative} relative to that row, which exceeds the tolerance ${tolerance}`,
+    );
+  }
+}
+
+/** Hashes each entry as its row, column and value. */
+function matrixDigest(nonzeros) {
   const bytes = new DataView(new ArrayBuffer(BYTES_PER_ENTRY * nonzeros.length));
   for (const [position, { row, col, value }] of nonzeros.entries()) {
     bytes.setUint32(BYTES_PER_ENTRY * position, row, true);
@@ -182,6 +197,17 @@ function matrixDigest(system) {
     bytes.setFloat64(BYTES_PER_ENTRY * position + 8, value, true);
   }
   return digest([bytes]);
+}
+
+/** Lists the nonzero entries in row-major order. Duplicates are summed. */
+function toNonzeros(system) {
+  const entries = [];
+  for (const entry of toEntries(system).sort((left, right) => left.row - right.row || left.col - right.col)) {
+    const previous = entries.at(-1);
+    if (previous?.row === entry.row && previous.col === entry.col) previous.value += entry.value;
+    else entries.push(entry);
+  }
+  return entries.filter(({ value }) => value !== 0);
 }
 
 /** Lists the entries of a matrix in any layout of `toSystem`. */
