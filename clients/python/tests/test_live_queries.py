@@ -39,6 +39,16 @@ def test_entries_include_acknowledged_feed_updates(server: weir.server.Server) -
             assert system.entries(1)[0] == pytest.approx(value, rel=1e-3)
 
 
+def test_entries_over_http_include_acknowledged_feed_updates(server: weir.server.Server) -> None:
+    with server.live(np.eye(2), [1, 1], name="follower", feeds="loads"):
+        for value in range(2, 22):
+            server.request_json(
+                "POST", "swarm/costs", {"feed": "loads", "b_updates": [{"index": 1, "new_value": value}]}
+            )
+            response = server.request_json("POST", "entries", {"session_id": "follower", "entries": [1]})
+            assert response["entries"][0]["value"] == pytest.approx(value, rel=1e-3)
+
+
 def test_entries_use_the_last_solution_if_updates_keep_overtaking_it(
     server: weir.server.Server, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -6,6 +6,7 @@ use actix_web::web::Payload;
 use actix_web::{HttpRequest, HttpResponse};
 use serde_json::json;
 use weir_policy::access::Permission;
+use weir_policy::durability::epoch_of;
 use weir_policy::ids::SessionId;
 use weir_policy::request_memory::Purpose;
 use weir_protocol::problem::{Problem, ProblemKind};
@@ -24,7 +25,7 @@ use weir_solver::{CancelToken, Id};
 use crate::access::{Access, AccessRule};
 use crate::api::cancel::CancelOnDrop;
 use crate::api::download::{json_head, reserved_response};
-use crate::api::settlement::{NO_SOLUTION, WaitParams, query_solved};
+use crate::api::settlement::{NO_SOLUTION, WaitParams, query_solved, wait_for_feeds};
 use crate::endpoint::Endpoint;
 use crate::error::HttpProblem;
 use crate::openapi::Tag;
@@ -105,8 +106,12 @@ async fn query_session(
     let SessionEntriesRequest { session, selection } = query;
     let internal_id = access.node.resolve(Permission::Read, session).await?;
     let read = async || read_entries(access, internal_id, selection.clone()).await;
+    let caught_up = wait_for_feeds(access, internal_id, wait).await?;
     let mut computed = read().await?;
-    let needs_checks = computed.missed_feed_updates || !is_accurate(&computed);
+    // A later epoch may still have to replay the feeds.
+    let has_restarted =
+        caught_up.is_some_and(|version| epoch_of(version.0) != epoch_of(computed.system_version.0));
+    let needs_checks = has_restarted || computed.missed_feed_updates || !is_accurate(&computed);
     if needs_checks && wait.timeout().is_some() {
         computed = query_solved(access, internal_id, wait, read, is_accurate).await?;
     }

@@ -94,7 +94,7 @@ pub async fn read_current(
 
     loop {
         let mut status = node.status(session).await?;
-        let follows_feeds = !status.feeds.is_empty() && status.end_reason.is_none();
+        let follows_feeds = follows_feeds(&status);
         if follows_feeds {
             match clock.timeout(remaining(), Box::pin(node.catch_up(session))).await {
                 Some(caught_up) => status = caught_up?,
@@ -117,6 +117,32 @@ pub async fn read_current(
                 return Ok((result, is_settled));
             }
         }
+    }
+}
+
+fn follows_feeds(status: &SessionStatus) -> bool {
+    !status.feeds.is_empty() && status.end_reason.is_none()
+}
+
+/// Waits until the session has applied the feed updates that were acknowledged so far, but not for their
+/// solution. Returns its version, unless `params` do not wait or it follows no feed.
+///
+/// # Errors
+/// `solution-not-ready` if that takes too long, and `params` require a solution.
+pub(crate) async fn wait_for_feeds(
+    access: &Access,
+    session: SessionId,
+    params: &WaitParams,
+) -> Result<Option<SystemVersion>, HttpProblem> {
+    let Some(wait) = params.timeout() else { return Ok(None) };
+    let status = access.node.status(session).await?;
+    if !follows_feeds(&status) {
+        return Ok(None);
+    }
+    match access.clock.timeout(wait, Box::pin(access.node.catch_up(session))).await {
+        Some(caught_up) => Ok(Some(caught_up?.system_version)),
+        None if params.requires_solution() => Err(not_solved_yet(&status).into()),
+        None => Ok(None),
     }
 }
 
