@@ -2,6 +2,8 @@
 
 use std::fs;
 
+use serde_json::Value;
+
 use super::edited;
 use crate::support::deploy::{WORKFLOW, run_workflow, stdout};
 
@@ -10,6 +12,31 @@ fn example_manifests_are_current() {
     let generated = stdout(run_workflow(WORKFLOW, &["--kubernetes"]));
     let hint = "run `weir workflow deploy/workflow.yaml --kubernetes > deploy/kubernetes.yaml`";
     assert!(generated == include_str!("../../../deploy/kubernetes.yaml"), "{hint}");
+}
+
+#[test]
+fn nodes_without_a_ledger_have_a_volume_for_their_recovery_folder() {
+    let workflow =
+        edited(&[("mechanism: byzantine", "mechanism: none"), ("fault_tolerance: 0.33", "")]);
+    let manifests = stdout(run_workflow(&workflow, &["--kubernetes"]));
+    let objects = manifests.split("\n---\n").map(|text| serde_saphyr::from_str(text).unwrap());
+    let deployments =
+        Vec::from_iter(objects.filter(|object: &Value| object["kind"] == "Deployment"));
+    assert_eq!(deployments.len(), 3);
+
+    for deployment in deployments {
+        let pod = &deployment["spec"]["template"]["spec"];
+        let container = &pod["containers"][0];
+        let mut arguments = container["args"].as_array().unwrap().iter();
+        let folder = arguments.find_map(|flag| flag.as_str()?.strip_prefix("--recovery-dir="));
+        let mut mounts = container["volumeMounts"].as_array().unwrap().iter();
+        let has_folder =
+            |mount: &&Value| folder.unwrap().starts_with(mount["mountPath"].as_str().unwrap());
+        let mount = mounts.find(has_folder).unwrap();
+        let mut volumes = pod["volumes"].as_array().unwrap().iter();
+        let volume = volumes.find(|volume| volume["name"] == mount["name"]).unwrap();
+        assert!(volume["emptyDir"].is_object() && mount["readOnly"].is_null(), "{pod}");
+    }
 }
 
 #[test]

@@ -11,7 +11,7 @@ use crate::http::swarm::node::reserve_port;
 use crate::http::swarm::proxy::Proxy;
 use crate::support::deploy::{health, weir};
 use crate::support::http::client::{get, post_json};
-use crate::support::http::process::Process;
+use crate::support::http::process::{Process, STATE_HOME};
 use crate::support::http::systems::poisson;
 use crate::support::redis::Redis;
 use crate::support::wait::eventually;
@@ -33,6 +33,7 @@ fn restoring_server_is_live_but_not_ready_and_holds_requests() {
     link.throttle(250e3, Duration::ZERO);
     let start = || {
         let mut command = weir();
+        command.env("XDG_STATE_HOME", STATE_HOME);
         command.args(["serve", "--bind", &address.to_string()]).args(flags).stdout(Stdio::null());
         let server = Process::from_child(command.stderr(Stdio::piped()).spawn().unwrap());
         eventually("the server listens", || TcpStream::connect(address).ok());

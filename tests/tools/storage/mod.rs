@@ -1,7 +1,9 @@
 //! Contract tests of the Redis store, and tests of Redis failures.
 
+mod compatibility;
 mod feeds;
 mod ownership;
+mod settings;
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
