@@ -167,6 +167,17 @@ setup_heavy() {
   need_crate websocat
 }
 
+redis_servers() { grep -v '^#' .ci/requirements/conda-redis.txt; } # prints each as PACKAGE=VERSION
+
+setup_redis() { # installs each server in .tools/conda/PACKAGE-VERSION; Valkey also has the commands of Redis
+  local server
+  need_packages openssl
+  setup_nextest
+  for server in $(redis_servers); do
+    install_if_changed ".tools/conda/${server/=/-}/stamp" "$server" create_conda_environment "${server/=/-}" "$server"
+  done
+}
+
 setup_repository() {
   setup_python
   setup_browser
