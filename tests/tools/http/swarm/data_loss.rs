@@ -190,7 +190,7 @@ fn promotion_of_a_stale_replica_stops_the_session_until_its_copy_is_restored() {
 #[test]
 fn evicted_session_on_a_stale_replica_has_no_copy_and_is_salvaged() {
     let mut redis = Unreplicated::start();
-    let mut owner = Owner::start(&redis.url(), "--max-idle 100ms");
+    let mut owner = Owner::start(&redis.url(), "--max-idle 100ms --evictable-after 100ms");
     assert_eq!(create(owner.node.address, "counter", 0, persistent()).status, 201);
     add_durably(&owner.node, COUNTER, 1);
     await_evictions(&owner.node, 1);
@@ -247,7 +247,7 @@ fn evictions_during_a_safe_failover_are_no_loss() {
     let mut primary = Redis::start();
     let replica = primary.start_replica();
     let store = format!("redis://{},{}?replicas=1", primary.socket(), replica.socket());
-    let node = Node::with_store(&store, "--lease 2s --max-idle 500ms");
+    let node = Node::with_store(&store, "--lease 2s --max-idle 500ms --evictable-after 500ms");
     let names = ["evicted", "evicting", "restoring"];
     let paths = names.map(|name| format!("/api/v1/sessions/{name}"));
     for (name, path) in names.iter().zip(&paths) {
