@@ -65,6 +65,24 @@ pub enum Verdict {
     Lost,
 }
 
+/// The state in which a session came to its owner.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+struct Inheritance {
+    predecessor: Option<ProcessId>,
+    /// The predecessor's last epoch.
+    epoch: u64,
+    version: SystemVersion,
+}
+
+impl Inheritance {
+    /// Returns whether the predecessor has reached `handover` from this state, in the same epoch.
+    fn leads_to(&self, handover: &Handover) -> bool {
+        Some(handover.process) == self.predecessor
+            && handover.version >= self.version
+            && epoch_of(handover.version.0) <= self.epoch
+    }
+}
+
 /// A session as its owner knows it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Claim {
@@ -76,27 +94,29 @@ pub struct Claim {
     acknowledged: Option<u64>,
     /// The version that the last durable update has produced.
     version: SystemVersion,
-    /// The version with which the session came from another process.
-    inherited: SystemVersion,
+    inherited: Inheritance,
 }
 
 impl Claim {
     /// Returns the claim to a session whose first checkpoint has yet to be stored.
     pub fn of_new_session(process: ProcessId) -> Self {
         let version = SystemVersion::default();
-        Self { process, epoch: 0, sent: 0, acknowledged: None, version, inherited: version }
+        let inherited = Inheritance::default();
+        Self { process, epoch: 0, sent: 0, acknowledged: None, version, inherited }
     }
 
     /// Returns the claim to the epoch after that of `stored`. `previous` is the claim with which
     /// `process` has owned the session until now, as it does while the session is evicted.
     pub fn after(stored: &StoredState, process: ProcessId, previous: Option<&Self>) -> Self {
+        let inherited =
+            Inheritance { predecessor: stored.owner, epoch: stored.epoch, version: stored.version };
         Self {
             process,
             epoch: stored.epoch + 1,
             sent: 0,
             acknowledged: Some(0),
             version: stored.version,
-            inherited: previous.map_or(stored.version, |claim| claim.inherited),
+            inherited: previous.map_or(inherited, |claim| claim.inherited),
         }
     }
 
@@ -155,10 +175,17 @@ impl Claim {
         let is_clean = |handover: &Handover| {
             handover.process == self.process && handover.version >= self.version
         };
-        // The store may have lost only the takeover by this process. Equal numbers prove that for an
-        // inherited version alone: two primaries can issue one epoch twice, for different updates.
-        let is_unchanged = self.version == self.inherited && stored.version == self.version;
-        stored.handovers.iter().any(is_clean) || is_unchanged
+        if stored.handovers.iter().any(is_clean) {
+            return true;
+        }
+
+        // The store may have lost only the takeover by this process, as it does if that was made on an
+        // isolated primary. The session is then unchanged, or the predecessor has continued it. Numbers prove
+        // that for an inherited version alone: two primaries can issue one epoch twice, for different updates.
+        let current = stored.owner.map(|process| Handover { process, version: stored.version });
+        let is_continued =
+            current.iter().chain(&stored.handovers).any(|reached| self.inherited.leads_to(reached));
+        self.version == self.inherited.version && (stored.version == self.version || is_continued)
     }
 }
 
@@ -208,9 +235,16 @@ mod tests {
         prop::collection::vec((0..3_usize, step), 0..24)
     }
 
-    /// Runs `steps` on three processes. Returns the verdicts that have ended a claim, each with whether
-    /// the store really lacked one of its updates.
-    fn run(steps: &[(usize, Step)]) -> Vec<(Verdict, bool)> {
+    /// A verdict on the claim of the process with this index.
+    struct Judgment {
+        index: usize,
+        verdict: Verdict,
+        /// Whether the store really lacked one of the claim's updates.
+        is_missing: bool,
+    }
+
+    /// Runs `steps` on three processes. Each judges its claim before its step.
+    fn run(steps: &[(usize, Step)]) -> Vec<Judgment> {
         let state = StoredState { is_complete: true, ..StoredState::default() };
         let mut past = vec![Store { state, updates: vec![] }];
         let mut owners: [Option<Owner>; 3] = Default::default();
@@ -222,7 +256,8 @@ mod tests {
             let owner = &mut owners[index];
             if let Some(Owner { claim, updates, .. }) = owner {
                 let verdict = claim.judge(Some(&store.state));
-                verdicts.push((verdict, !store.updates.starts_with(updates)));
+                let is_missing = !store.updates.starts_with(updates);
+                verdicts.push(Judgment { index, verdict, is_missing });
                 owner.take_if(|_| verdict != Verdict::Owned);
             }
 
@@ -259,7 +294,7 @@ mod tests {
     proptest! {
         #[test]
         fn takeovers_alone_are_never_a_loss(steps in steps(0)) {
-            prop_assert!(run(&steps).iter().all(|(verdict, _)| *verdict != Verdict::Lost));
+            prop_assert!(run(&steps).iter().all(|judged| judged.verdict != Verdict::Lost));
         }
 
         #[test]
@@ -269,10 +304,9 @@ mod tests {
                     *index = 0;
                 }
             }
-            let verdicts = run(&steps);
-            let is_any_missing = verdicts.iter().any(|(_, is_missing)| *is_missing);
-            let is_reported = verdicts.iter().any(|(verdict, _)| *verdict == Verdict::Lost);
-            prop_assert!(is_reported || !is_any_missing);
+            for judged in run(&steps).iter().filter(|judged| judged.index == 0 && judged.is_missing) {
+                prop_assert_eq!(judged.verdict, Verdict::Lost);
+            }
         }
     }
 

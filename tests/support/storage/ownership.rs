@@ -53,6 +53,8 @@ macro_rules! ownership_tests {
             loss_does_not_stop_a_later_epoch_of_another_node,
             two_owners_of_one_epoch_both_stop,
             rollback_without_a_missing_version_is_no_loss,
+            lost_takeover_of_a_session_that_its_owner_has_continued_is_no_loss,
+            inherited_updates_are_lost_although_their_writer_has_started_again,
             marker_fences_a_first_checkpoint_and_spares_a_stored_session,
             marker_of_a_missing_session_does_not_hide_its_loss,
             full_store_permits_takeovers_confirmations_and_deletions,
@@ -452,6 +454,39 @@ pub(crate) fn rollback_without_a_missing_version_is_no_loss<S: ReplicatedStore>(
     assert_eq!(owner.verify(), FENCED);
     let stored = owner.restore();
     assert_eq!((stored.is_behind, stored.updates), (false, records(&[1])));
+}
+
+pub(crate) fn lost_takeover_of_a_session_that_its_owner_has_continued_is_no_loss<
+    S: ReplicatedStore,
+>() {
+    for is_restored in [false, true] {
+        let (mut store, [mut owner, mut isolated]) = start_with_session::<S>(0);
+        store.stall_replica();
+        isolated.take_over_from(&owner);
+        store.fail_over();
+        assert_eq!(owner.update(2), None);
+        if is_restored {
+            owner.restore();
+            assert_eq!(owner.update(epoch_start(1) + 1), None);
+        }
+
+        assert_eq!([isolated.verify(), owner.verify()], [FENCED, None]);
+    }
+}
+
+pub(crate) fn inherited_updates_are_lost_although_their_writer_has_started_again<
+    S: ReplicatedStore,
+>() {
+    let (mut store, [mut first, mut second]) = start_with_session::<S>(0);
+    store.stall_replica();
+    assert_eq!(first.update(2), None);
+    second.take_over_from(&first);
+    assert_eq!(first.verify(), FENCED);
+    store.fail_over();
+
+    assert_eq!(first.restore().updates, records(&[1]));
+    assert_eq!(first.update(epoch_start(1) + 1), None);
+    assert_eq!(second.verify(), LOST);
 }
 
 pub(crate) fn marker_fences_a_first_checkpoint_and_spares_a_stored_session<S: ReplicatedStore>() {
