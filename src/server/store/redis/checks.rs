@@ -4,7 +4,7 @@ use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::time::Duration;
 
-use ::redis::Cmd;
+use ::redis::{Cmd, cmd};
 
 use super::connection::{RedisConnection, parse_reply, script};
 use super::leases::Nodes;
@@ -12,8 +12,16 @@ use super::scripts::FORMAT;
 use crate::StorageError;
 use crate::layout::REDIS_LAYOUTS;
 
+const FORMAT_KEY: &str = "weir:format";
+
 /// Timeout for probing whether another server is running at this node's address.
 const HEALTH_CHECK_TIMEOUT: Duration = Duration::from_millis(500);
+
+/// Fails if the store has a layout that this version cannot open. Writes nothing.
+pub(super) fn check_format_known(connection: &mut RedisConnection) -> Result<(), StorageError> {
+    let mark: Option<String> = parse_reply(connection.query(cmd("GET").arg(FORMAT_KEY))?)?;
+    mark.map_or(Ok(()), |mark| REDIS_LAYOUTS.check(&mark).map(drop))
+}
 
 /// Marks the store with the current layout. Fails if this version cannot open it, or if a node of an
 /// earlier version still uses it, which could not take over the sessions of this one.
@@ -37,7 +45,7 @@ pub(super) fn check_store_format(connection: &mut RedisConnection) -> Result<(),
 }
 
 fn mark_command(replaced: &str) -> Cmd {
-    let mut command = script(&FORMAT, &["weir:format".to_owned()]);
+    let mut command = script(&FORMAT, &[FORMAT_KEY.to_owned()]);
     command.arg(REDIS_LAYOUTS.current()).arg(replaced);
     command
 }

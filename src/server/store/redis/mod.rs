@@ -48,7 +48,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use ::redis::Cmd;
-use checks::{check_address_unused, check_store_format};
+use checks::{check_address_unused, check_format_known, check_store_format};
 use connection::RedisConnection;
 pub use copies::check_folder as check_recovery_folder;
 use feeds::RedisFeeds;
@@ -109,7 +109,8 @@ impl RedisStorage {
         copies: PathBuf,
     ) -> Result<Self, StorageError> {
         let mut connection = RedisConnection::open(RedisUrl::parse(url)?)?;
-        // This comes first, so that a node that is refused does not upgrade the store.
+        // A node that is refused must neither write to a store of a later version, nor upgrade one.
+        check_format_known(&mut connection)?;
         let primaries = require_safe_settings(&mut connection)?;
         check_store_format(&mut connection)?;
         check_address_unused(&mut connection, identity.address)?;
