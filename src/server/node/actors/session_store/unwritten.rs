@@ -60,9 +60,10 @@ impl UnwrittenCheckpoints {
         self.latest.values().any(|entry| entry.checkpoint.is_some() && entry.close_marker.is_some())
     }
 
-    /// Forgets a session. Returns its checkpoint if it has left memory.
+    /// Forgets a session, and returns its rejected checkpoint. That may be its last one even without a
+    /// close marker, because a commit can come between the two.
     pub(crate) fn take_waiting(&mut self, session: SessionId) -> Option<StorageWrite> {
-        self.latest.remove(&session).filter(|entry| entry.close_marker.is_some())?.checkpoint
+        self.latest.remove(&session)?.checkpoint
     }
 
     /// Takes the writes of all such sessions, for another attempt.
