@@ -1,5 +1,5 @@
 # The owner of a session crashes while a client sends updates through another node. A surviving node
-# takes the session over, and every update is applied exactly once. `weir demo` runs this scenario.
+# takes the session over, and every update is applied exactly once.
 name: a session fails over
 time_limit: 2 s
 nodes: 3

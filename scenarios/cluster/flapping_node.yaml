@@ -18,7 +18,8 @@ faults:
   - { at: 1200 ms, kind: crash, duration: 50 ms }
   - { at: 1300 ms, kind: restart, duration: 50 ms }
 expect:
-  # A restarted node waits for one lease, so another one takes over first.
-  - { source: node-0, event: restarted with 0 sessions, after: 700 ms, by: 800 ms }
+  # After a power loss, the node is back before its lease has expired. After a crash, its port refuses
+  # connections, so another node takes over at once.
+  - { source: node-0, event: restarted with 1 session, after: 700 ms, by: 800 ms }
   - { source: node-0, event: restarted with 0 sessions, after: 1100 ms, by: 1200 ms }
   - { source: client/grid, event: reconnected, after: 400 ms, by: 3 s, never: true }

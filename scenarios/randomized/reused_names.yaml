@@ -21,7 +21,7 @@ sessions:
     method: bicgstab
     preconditioner: amg
     reuse: { steps: 16, every: 90 ms }
-# The first node cannot repair the store before it has to give up its lease, and the second one can.
+# After each failover, one node keeps its lease but cannot reach the data.
 faults:
   - { at: 700 ms, kind: store_fails_over, node: 0, duration: 1700 ms }
   - { at: 2600 ms, kind: store_fails_over, node: 1, duration: 700 ms }

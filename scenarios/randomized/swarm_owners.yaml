@@ -1,5 +1,5 @@
 # Three nodes share a store under random faults: nodes crash, freeze and are partitioned from their
-# clients or the store, and the store loses its latest writes or all data. Sessions must fail over
+# clients or the store, and the store fails over or loses all data. Sessions must fail over
 # to the surviving nodes with every durable update applied exactly once. Run this over many seeds.
 name: sessions survive node failures
 time_limit: 600 s

@@ -1,5 +1,5 @@
-# Writing the session takes several leases, first when it is opened and again after the store has
-# lost all data. Its owner must keep its lease, and no other node may take the session or miss it.
+# Writing the session takes several leases. Its owner must keep its lease, and no other node may take the
+# session or miss it.
 name: a write takes longer than the lease
 time_limit: 20 s
 nodes: 3
@@ -9,10 +9,7 @@ sessions:
     system: { kind: resistor_grid, side: 15 }
     costs: { starts_at: 2 s, every: 3 s, closed_loop: true, updates: 2, costs: 1 }
     client: { reconnects_after: 10 ms, subscriber_node: 1, sender_node: 2 }
-faults:
-  - { at: 2450 ms, kind: store_loses_all }
 expect:
-  - { source: node-1, event: peer_lost 10.0.0.1, by: 2400 ms, never: true }
-  - { source: node-1, event: peer_lost 10.0.0.1, after: 2800 ms, by: 5 s, never: true }
+  - { source: node-1, event: peer_lost 10.0.0.1, by: 5 s, never: true }
   - { source: client/grid, event: session not found, by: 5 s, never: true }
   - { source: client/grid/costs, event: update 2 applied at version 2, after: 5 s, by: 5100 ms }

@@ -10,7 +10,7 @@ sessions:
     costs: { starts_at: 1 ms, every: 1 s, closed_loop: true, updates: 4, costs: 1 }
     client: { reconnects_after: 50 ms }
 faults:
-  - { node: 1, at: 10 ms, kind: crash, duration: 700 ms }
+  - { node: 1, at: 10 ms, kind: crash, duration: 1100 ms }
   - { at: 650 ms, kind: store_down, node: 0, duration: 2 s }
 expect:
   - { source: node-0, event: peer_lost, by: 650 ms }

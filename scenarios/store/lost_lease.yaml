@@ -1,7 +1,6 @@
-# The store loses all data while the owner is frozen for a third of its lease. The client fails over
-# to another node, which knows neither the session nor its owner and must wait until the owner has
-# rewritten it.
-name: the store loses the lease of a briefly frozen node
+# An outage of the store makes all leases expire, and it ends a little later for the owner. The other nodes
+# give it time to renew its lease, so the session stays where it is.
+name: all leases expire in an outage
 time_limit: 10 s
 nodes: 3
 node: { store: { latency: 500us, lease: 300 ms } }
@@ -9,8 +8,11 @@ sessions:
   - name: grid
     system: { kind: resistor_grid, side: 5 }
     costs: { starts_at: 1 ms, every: 50 ms, closed_loop: true, updates: 12, costs: 1 }
-    client: { reconnects_after: 1 ms }
+    client: { reconnects_after: 1 ms, sender_node: 1 }
 faults:
-  - { at: 390 ms, kind: freeze, duration: 100 ms }
-  - { at: 402 ms, kind: partition, duration: 100 ms }
-  - { at: 395 ms, kind: store_loses_all }
+  - { at: 350 ms, kind: store_down, duration: 500 ms }
+  - { at: 350 ms, kind: store_down, node: 0, duration: 560 ms }
+expect:
+  - { source: node-1, event: peer_lost 10.0.0.1, by: 910 ms }
+  - { source: node-1, event: session_restored, by: 2 s, never: true }
+  - { source: node-2, event: session_restored, by: 2 s, never: true }

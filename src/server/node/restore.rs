@@ -9,7 +9,6 @@ use weir_policy::names::NameKey;
 use weir_protocol::storage::record::SessionRecord;
 use weir_runtime::event::Event;
 use weir_runtime::origin::Scope;
-use weir_runtime::seeded_bug::SeededBug;
 use weir_session::error::NodeError;
 use weir_session::prepared::PreparedSession;
 use weir_session::restore::{self, RecoveryError, RestoredSession};
@@ -248,10 +247,9 @@ impl Node {
         &self,
         store: &StoreHandle,
         session: SessionId,
-        mut stored: StoredSession,
+        stored: StoredSession,
     ) -> Result<RestoredSession, RestoreError> {
         let environment = &self.inner.environment;
-        stored.is_behind &= !environment.has_seeded_bug(SeededBug::RestoresOlderRecords);
         let now = environment.clock.wall();
         let known_key = || self.inner.names.owned(session).map(|name| name.key);
         let key = SessionRecord::peek_name(session, &stored.checkpoint).or_else(known_key);

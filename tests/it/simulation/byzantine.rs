@@ -238,19 +238,20 @@ fn session_is_certified_in_new_epoch_after_owner_equivocates() {
 }
 
 /// The owner of `grid` crashes. The store's primary fails at a time at which its replica lacks the
-/// takeover, and another node crashes 0.1 ms later.
+/// takeover, and the new owner crashes 0.1 ms later.
 #[test]
 fn session_is_certified_in_new_epoch_after_store_loses_takeover() {
     let cluster = Cluster {
         faults: &[
             "{ at: 200 ms, kind: crash }",
-            "{ at: 380 ms, kind: primary_fails }",
-            "{ at: 380100us, kind: crash, node: 2 }",
+            "{ at: 290 ms, kind: primary_fails }",
+            "{ at: 290100us, kind: crash }",
         ],
         grid_interval_ms: 20,
         ..HONEST_CLUSTER
     };
-    assert_certified_in_new_epoch(&cluster.run());
+    let unsafe_store = cluster.to_yaml().replace("store: {", "store: { replicas: 0,");
+    assert_certified_in_new_epoch(&run(&unsafe_store, SEED));
 }
 
 /// The update waits for a checkpoint. The worker panics while the session is publishing votes, and

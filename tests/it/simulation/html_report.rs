@@ -21,6 +21,7 @@ fn every_invariant_is_checked_in_a_shipped_scenario() {
         "randomized/swarm_day",
         "randomized/reused_names",
         "randomized/storm_day",
+        "store/erasure",
     ];
     for name in names {
         let text = fs::read_to_string(format!("{SCENARIOS}/{name}.yaml")).unwrap();

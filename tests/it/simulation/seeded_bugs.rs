@@ -47,6 +47,8 @@ const REUSED_NAMES: &str = include_str!("../../../scenarios/randomized/reused_na
 const ZONE_FAILURES: &str = include_str!("../../../scenarios/randomized/zone_failures.yaml");
 const LONE_NODE: &str = include_str!("../../../scenarios/store/lone_node.yaml");
 const INTERVAL: &str = include_str!("../../../scenarios/node/interval.yaml");
+const INTERRUPTED_CREATION: &str =
+    include_str!("../cases/simulations/creation-interrupted-after-binding-1.yaml");
 const BACKPRESSURE: &str = include_str!("../../../scenarios/storms/backpressure.yaml");
 
 /// The outage is long enough for the session to give up the updates that wait for the store.
@@ -59,21 +61,6 @@ sessions: [{ name: grid, system: { kind: resistor_grid, side: 3 } }]
 faults:
   - { at: 100 ms, kind: cost_storm, rate: 200, duration: 100 ms, node: 0 }
   - { at: 150 ms, kind: store_down, duration: 5 s }
-";
-
-/// The node has bound the name, but loses power before the first checkpoint has reached the store.
-const INTERRUPTED_CREATION: &str = "
-name: an interrupted creation
-time_limit: 60 s
-nodes: 2
-node: { store: { latency: 20 ms } }
-sessions:
-  - name: grid
-    named: true
-    system: { kind: resistor_grid, side: 3 }
-    costs: { starts_at: 1 ms, every: 10 ms, updates: 2, costs: 1 }
-    client: { reconnects_after: 5 ms }
-faults: [{ at: 10 ms, kind: power_loss, duration: 10 s }]
 ";
 
 /// Defines one test per seeded bug, from the invariant that it violates, a scenario and a known
@@ -109,18 +96,18 @@ seeded_bugs! {
     ignores_corruption: IgnoresCorruption breaks DriftIsDetected in MEMORY_CORRUPTION at 1;
     verifies_against_initial_system: VerifiesAgainstInitialSystem breaks DriftIsDetected in NO_FAULTS at 1;
     ignores_memory_limit: IgnoresMemoryLimit breaks MemoryIsBounded in LOW_MEMORY at 1;
-    takes_over_from_live_owner: TakesOverFromLiveOwner breaks AcknowledgedUpdatesSurvive in LOST_LEASE at 1;
+    takes_over_from_live_owner: TakesOverFromLiveOwner breaks ExpectationsAreMet in LOST_LEASE at 1;
     continues_without_lease: ContinuesWithoutLease breaks SessionsHaveOneOwner in SWARM_OWNERS at 2;
     ignores_store_data_loss: IgnoresStoreDataLoss breaks LostSessionsStop in ERASURE at 1;
     hides_loss: HidesLoss breaks LossesAreReported in ERASURE at 1;
     discards_copy: DiscardsCopy breaks LossesAreReported in STALE_FAILOVER at 1;
     restores_older_records: RestoresOlderRecords breaks LostSessionsStop in STALE_FAILOVER at 1;
-    reports_takeover_as_loss: ReportsTakeoverAsLoss breaks LossReportsAreTrue in SWARM_OWNERS at 1;
+    reports_takeover_as_loss: ReportsTakeoverAsLoss breaks LossReportsAreTrue in SWARM_OWNERS at 2;
     stores_before_binding: StoresBeforeBinding breaks NamesAreStable in REUSED_NAMES at 1;
     frees_name_without_marker: FreesNameWithoutMarker breaks NamesAreStable in INTERRUPTED_CREATION at 1;
-    retries_unkeyed_updates: RetriesUnkeyedUpdates breaks UpdatesApplyOnce in SWARM_DAY at 105;
-    relays_one_too_late: RelaysOneTooLate breaks FramesAreNumbered in SWARM_DAY at 22;
-    relays_twice: RelaysTwice breaks RequestsTakeOneHop in SWARM_DAY at 57;
+    retries_unkeyed_updates: RetriesUnkeyedUpdates breaks UpdatesApplyOnce in SWARM_DAY at 7;
+    relays_one_too_late: RelaysOneTooLate breaks FramesAreNumbered in SWARM_DAY at 6;
+    relays_twice: RelaysTwice breaks RequestsTakeOneHop in SWARM_DAY at 23;
     propagates_drain: PropagatesDrain breaks StreamsContinue in SWARM_DAY at 13;
     signs_without_checking: SignsWithoutChecking breaks NoFalseCertificates in BYZANTINE at 1;
     skips_ledger: SkipsLedger breaks NoFalseCertificates in BYZANTINE at 5;
@@ -135,9 +122,9 @@ seeded_bugs! {
     continues_alone: ContinuesAlone breaks MinoritiesAreSilent in LONE_NODE at 1;
     mislabels_outputs: MislabelsOutputs breaks OutputsAreCorrect in NETWORK at 2;
     mislabels_system: MislabelsSystem breaks WhatIfsAreCorrect in NETWORK at 1;
-    watch_ignores_errors: WatchIgnoresErrors breaks WatchesAreCurrent in NETWORK at 4;
+    watch_ignores_errors: WatchIgnoresErrors breaks WatchesAreCurrent in NETWORK at 6;
     ends_restored_session: EndsRestoredSession breaks AcknowledgedUpdatesSurvive in REUSED_NAMES at 1;
-    authority_ignores_replicas: AuthorityIgnoresReplicas breaks NamesAreStable in ZONE_FAILURES at 1;
+    authority_ignores_replicas: AuthorityIgnoresReplicas breaks NamesAreStable in ZONE_FAILURES at 8;
     ignores_window: IgnoresWindow breaks QueuesAreBounded in BACKPRESSURE at 1;
     forgets_queued_updates: ForgetsQueuedUpdates breaks StormsDrain in STORM_IN_OUTAGE at 1;
     rejects_update_in_doubt: RejectsUpdateInDoubt breaks UpdatesApplyOnce in STORM_IN_OUTAGE at 1;

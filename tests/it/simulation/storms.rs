@@ -122,7 +122,8 @@ fn rejected_updates_are_counted_and_not_applied() {
     );
     let updates = checked_updates(&outcome);
     let rejected = count(&updates, RequestOutcome::Rejected);
-    assert!((30..=50).contains(&rejected), "{rejected}");
+    // 40 are due during the outage, and the later ones among them wait for its end.
+    assert!((10..=40).contains(&rejected), "{rejected}");
     assert_eq!(count(&updates, RequestOutcome::Completed), 100 - rejected);
     assert_eq!(applied(&outcome, "grid-1"), 100 - rejected);
 }

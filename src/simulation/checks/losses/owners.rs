@@ -3,7 +3,7 @@
 //! The store says what it has dropped. The trace and the clients' acknowledgements show what the owner did:
 //! it must stop the session, report the loss, and save its copy.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use weir_policy::durability::{epoch_of, epoch_start};
@@ -51,11 +51,11 @@ pub(crate) struct StoppedEpoch {
 }
 
 /// Checks that a loss is reported only of a session that `is_rolled_back`, and that no node restores a
-/// session that is `stopped`.
+/// session in an epoch after the time at which that is `stopped`.
 pub(crate) fn check_reports(
     records: &[&Record],
     is_rolled_back: impl Fn(SessionId) -> bool,
-    stopped: &BTreeSet<StoppedEpoch>,
+    stopped: &BTreeMap<StoppedEpoch, Moment>,
     findings: &mut Findings,
 ) {
     for &&Record { at, node, ref event } in records {
@@ -65,7 +65,9 @@ pub(crate) fn check_reports(
                 (LossReportsAreTrue, (!is_rolled_back(session)).then_some(detail))
             }
             Event::SessionRestored { session, epoch, .. }
-                if stopped.contains(&StoppedEpoch { session, node, epoch }) =>
+                if stopped
+                    .get(&StoppedEpoch { session, node, epoch })
+                    .is_some_and(|since| *since <= at) =>
             {
                 (LostSessionsStop, Some("a lost session was restored from its older records"))
             }
@@ -101,12 +103,13 @@ impl OwnerLoss {
         }
     }
 
-    /// Returns whether the owner's process has recorded this for the session.
+    /// Returns whether the owner's process has recorded this for the session. The next process can start at
+    /// the very time of its exit.
     fn is_own(&self, record: &Record) -> bool {
         record.node == self.node
             && record.event.session() == Some(self.session)
             && record.at >= self.started_at
-            && self.exited_at.is_none_or(|exited_at| record.at <= exited_at)
+            && self.exited_at.is_none_or(|exited_at| record.at < exited_at)
     }
 
     /// Returns whether the owner has reached the store for half a lease after `start`. That includes one of

@@ -31,7 +31,7 @@ pub(super) struct Notes {
     owned: BTreeMap<(Writer, SessionId), Acknowledged>,
     /// The epochs that it has issued for each session, in order.
     epochs: BTreeMap<SessionId, Vec<u64>>,
-    stopped: BTreeSet<StoppedEpoch>,
+    stopped: BTreeMap<StoppedEpoch, Moment>,
     processes: BTreeMap<Writer, ProcessNotes>,
 
     // What faults have destroyed.
@@ -128,7 +128,7 @@ impl Evidence {
         notes.epochs.entry(session).or_default().push(epoch);
         let stopped = StoppedEpoch { session, node: writer.node, epoch };
         if entry.is_behind {
-            notes.stopped.insert(stopped);
+            notes.stopped.insert(stopped, store.clock.now());
         } else {
             notes.stopped.remove(&stopped);
         }
@@ -244,8 +244,8 @@ impl Store {
         self.evidence().notes().first_reissued_epoch(session)
     }
 
-    /// Returns the epochs in which a node has acquired records that are marked as behind.
-    pub(crate) fn stopped_epochs(&self) -> BTreeSet<StoppedEpoch> {
+    /// Returns the epochs in which a node has acquired records that are marked as behind, and when.
+    pub(crate) fn stopped_epochs(&self) -> BTreeMap<StoppedEpoch, Moment> {
         self.evidence().notes().stopped.clone()
     }
 

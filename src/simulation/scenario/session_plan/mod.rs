@@ -424,6 +424,7 @@ impl SessionPlan {
         let is_opened = self.reuse.is_some()
             || self.script.first().is_some_and(|step| step.action == Action::Open);
         let may_persist = is_opened || self.costs.is_some();
+        let persistent = (self.persistent && may_persist) || self.is_network();
         let feed = self.feed.as_deref().and_then(FeedName::new);
         let cursor = |feed| FeedCursor { feed, position: FeedPosition(0), rejected: 0, gaps: 0 };
 
@@ -435,7 +436,7 @@ impl SessionPlan {
             update_every: self.update_every.map_or(UpdateEvery::Auto, UpdateEvery::Every),
             live: self.costs.is_some() || self.agents.is_some() || is_opened,
             name: SessionName::new(&self.name).filter(|_| is_opened || self.named),
-            persistent: (self.persistent && may_persist) || self.is_network(),
+            persistent,
             feeds: feed.into_iter().filter(|_| is_opened).map(cursor).collect(),
             cost_aggregation: self
                 .agents
@@ -443,8 +444,8 @@ impl SessionPlan {
                 .and_then(AgentsPlan::aggregation)
                 .unwrap_or_default(),
             agent_time_to_live: self.agents.as_ref().and_then(AgentsPlan::time_to_live),
-            // The session must outlive a disconnect if the client reconnects.
-            linger: self.client.reconnects_after.map(|_| LINGER),
+            // The session must outlive a disconnect if the client reconnects. A persistent one does anyway.
+            linger: self.client.reconnects_after.filter(|_| !persistent).map(|_| LINGER),
             ..defaults
         }
     }

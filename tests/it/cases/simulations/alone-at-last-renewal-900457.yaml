@@ -1,5 +1,5 @@
-# Minimized regression case; run with seed 900457. Node 2 sees no other lease when it is cut off from
-# the store, and the other nodes return. It used to keep accepting updates beside the new owner.
+# Node 2 sees no other lease when it is cut off from the store, and the other nodes return. It used to
+# keep accepting updates beside the new owner.
 name: a node is alone at its last renewal
 time_limit: 10 s
 nodes: 3
@@ -47,3 +47,7 @@ faults:
   at: 1.123 s
   kind: store_down
   duration: 870.396 ms
+expect:
+  - { source: node-2, event: peer_lost 10.0.0.1, after: 760 ms, by: 1123 ms }
+  - { source: node-2, event: peer_found, after: 1 s, by: 1900 ms, never: true }
+  - { source: node-2, event: session_ended dominant moved, by: 2100 ms }

@@ -1,6 +1,5 @@
-# A session ends with a pending write while its node has no lease. The node used to report its store as
-# failing from then on.
-name: a session ends while its node has no lease
+# A session ends with a failed write. The node used to report its store as failing from then on.
+name: a session ends while its write fails
 time_limit: 20 s
 nodes: 2
 node:
@@ -14,9 +13,10 @@ node:
 sessions:
   - name: grid
     system: { kind: resistor_grid, side: 3 }
-    time_budget: 695 ms
+    time_budget: 750 ms
     costs: { starts_at: 680 ms, every: 10 ms, updates: 3, costs: 1 }
 faults:
-  - { at: 450 ms, kind: lease_down, duration: 400 ms }
+  - { at: 685 ms, kind: store_down, duration: 400 ms }
 expect:
   - { source: node-0, event: store_recovered, by: 2 s }
+  - { source: node-0, event: session_ended grid, after: 690 ms, by: 850 ms }

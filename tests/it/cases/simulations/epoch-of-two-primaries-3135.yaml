@@ -1,5 +1,5 @@
-# Two primaries each start epoch 1, from different versions. The checker used to compare the certificate
-# of one owner with the system of the other.
+# Two primaries each start epoch 1. The checker used to compare the certificate of one owner with the
+# system of the other.
 name: systems are replaced during failovers
 time_limit: 1 s
 nodes: 4
@@ -51,3 +51,6 @@ faults:
 - node: 1
   at: 480 ms
   kind: power_loss
+expect:
+  - { source: node-1, event: session_restored dominant at version 4 epoch 1, by: 800 ms }
+  - { source: node-3, event: session_restored dominant at version 4 epoch 1, by: 800 ms }

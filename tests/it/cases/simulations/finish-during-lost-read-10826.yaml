@@ -1,5 +1,5 @@
-# Minimized regression case; run with seed 10826. The client finishes sending while frames to it are
-# being dropped. It must wait for the connection to break, instead of reading on after them.
+# The client finishes sending while frames to it are being dropped. It must wait for the connection to
+# break, instead of reading on after them.
 name: the client finishes while its frames are dropped
 time_limit: 10 s
 nodes: 4
@@ -44,3 +44,5 @@ faults:
   at: 784 ms
   kind: one_way_partition
   duration: 137.1 ms
+expect:
+  - { source: client/first, event: finished, after: 784 ms, by: 921 ms }

@@ -1,5 +1,5 @@
-# Regression case; run with seed 13551. The first checkpoint of `third` fails, on a node that is short
-# of memory. The session used to end, and still acknowledge its update as durable.
+# The first checkpoint of `third` fails, on a node that is short of memory. The session used to end, and
+# still acknowledge its update as durable.
 name: sessions outgrow their node's memory
 time_limit: 60 s
 node:
@@ -88,3 +88,5 @@ faults:
   at: 2 ms
   kind: store_down
   duration: 39 ms
+expect:
+  - { source: client/third, event: "rejected: the creation was interrupted", by: 10 ms }

@@ -1,6 +1,5 @@
-# Minimized regression case; run with seed 5303. A partition is followed by restarts of all three
-# nodes. This used to violate frames-are-numbered for client/wind: frame 1 arrived after frame
-# 10000000014.
+# A partition is followed by restarts of all three nodes, and a subscriber follows its session from one
+# draining owner to the next. Its frame numbers used to start over.
 name: a subscriber reconnects to a draining owner
 time_limit: 1 s
 nodes: 3
@@ -49,3 +48,6 @@ faults:
 - node: 1
   at: 580 ms
   kind: restart
+expect:
+  - { source: node-1, event: drain_started 1, after: 580 ms, by: 581 ms }
+  - { source: client/wind, event: reconnected, after: 580 ms, by: 700 ms }

@@ -1,6 +1,5 @@
-# Minimized regression case; run with seed 714. A slow link, a store outage, a torn record and a
-# worker panic. This used to violate latency-is-bounded for client/dominant/costs: update 6 took 461
-# ms although no fault was active.
+# A write fails in an outage, and the session is then restored after a worker panic. The timer of the
+# retry used to delay its next commit by 461 ms.
 name: a store retry delays other commits
 time_limit: 10 s
 node:
@@ -77,3 +76,6 @@ faults:
   kind: torn_record
 - at: 98 ms
   kind: worker_panic
+expect:
+  - { source: node-0, event: durability_lost dominant, by: 80 ms }
+  - { source: node-0, event: session_restored dominant, after: 98 ms, by: 200 ms }

@@ -11,7 +11,6 @@ node:
     durability: interval
     latency: 500 us
     lease: 300 ms
-    replicas: 0
     replica_lag: 100 ms
 sessions:
 - name: reported
@@ -43,3 +42,5 @@ faults:
   at: 569 ms
   kind: store_fails_over
   duration: 16.9 ms
+expect:
+  - { source: node-1, event: costs_accepted reported, after: 453 ms, by: 569 ms }

@@ -3,6 +3,7 @@
 use actix::{Context, Handler};
 use weir_policy::ids::SessionId;
 use weir_runtime::measurement::StoreOperation;
+use weir_runtime::seeded_bug::SeededBug;
 use weir_runtime::traced_message::{Label, Role};
 use weir_store::{AcquireOutcome, StorageError};
 
@@ -79,7 +80,7 @@ impl Handler<AcquireSession> for SessionStore {
         self.end_epoch(session, ctx)?;
 
         // A takeover costs a renewal of the lease, so try without one first.
-        let outcome = match self.acquire(session, Takeover::Forbidden)? {
+        let mut outcome = match self.acquire(session, Takeover::Forbidden)? {
             AcquireOutcome::RetryLater if self.may_take_over(ctx) => {
                 self.acquire(session, Takeover::Allowed)?
             }
@@ -87,6 +88,9 @@ impl Handler<AcquireSession> for SessionStore {
             AcquireOutcome::Missing if !self.may_take_over(ctx) => AcquireOutcome::RetryLater,
             outcome => outcome,
         };
+        if let AcquireOutcome::Acquired(stored) = &mut outcome {
+            stored.is_behind &= !self.environment.has_seeded_bug(SeededBug::RestoresOlderRecords);
+        }
 
         // A session that is behind does not run, and the copy of its last owner may still be on its way.
         if matches!(&outcome, AcquireOutcome::Acquired(stored) if !stored.is_behind) {

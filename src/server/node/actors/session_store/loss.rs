@@ -10,6 +10,7 @@ use weir_protocol::storage::backup::{BackupHeader, encode_copy};
 use weir_protocol::storage::record::SessionRecord;
 use weir_runtime::event::Event;
 use weir_runtime::origin::Scope;
+use weir_runtime::seeded_bug::SeededBug;
 use weir_store::StorageError;
 
 use super::SessionStore;
@@ -46,6 +47,9 @@ impl SessionStore {
             }
         } else {
             self.fenced.insert(session);
+            if self.environment.has_seeded_bug(SeededBug::ReportsTakeoverAsLoss) {
+                self.report_loss(session);
+            }
         }
 
         self.sticky_errors.remove(&session);
@@ -65,6 +69,9 @@ impl SessionStore {
 
     /// Reports a lost session with its name and tenant, by which an operator finds it in a backup.
     fn report_loss(&self, session: SessionId) {
+        if self.environment.has_seeded_bug(SeededBug::HidesLoss) {
+            return;
+        }
         let owned = self.names.upgrade().and_then(|names| names.owned(session));
         let (tenant, name) = owned.map(|owned| (owned.key.tenant, owned.key.name)).unzip();
         let scope = Scope { tenant, session: name, origin: None };
@@ -72,6 +79,9 @@ impl SessionStore {
     }
 
     pub(super) fn save_copy(&mut self, record: SessionRecord) {
+        if self.environment.has_seeded_bug(SeededBug::DiscardsCopy) {
+            return;
+        }
         let session = record.session;
         let scope = Scope {
             tenant: Some(record.tenant.clone()),
