@@ -5,7 +5,7 @@ time_limit: 60 s
 nodes: 4
 validators: true
 node:
-  store: { lease: 300 ms }
+  store: {}
 sessions:
   - name: grid
     system: { kind: ieee118 }

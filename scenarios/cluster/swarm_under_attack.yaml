@@ -1,11 +1,12 @@
 # An agent and a validator lie, and the session's owner loses power
 # in a storm. No update is lost, and a quorum certifies the result.
+# With the server's default lease, the takeover comes 3 s later.
 name: a swarm under attack
 time_limit: 60 s
 nodes: 4
 validators: true
 node:
-  store: { latency: 500us, lease: 300 ms }
+  store: {}
 sessions:
   - name: grid
     system: { kind: ieee118 }
@@ -14,7 +15,7 @@ sessions:
 faults:
   - { at: 300 ms, kind: false_reports, agent: 1, duration: 2 s }
   - { at: 300 ms, kind: false_verdict, node: 3, duration: 600 ms }
-  - { at: 600 ms, kind: cost_storm, rate: 500, senders: 2, duration: 1400 ms }
-  - { at: 1 s, kind: power_loss, node: 0, duration: 1 s }
+  - { at: 600 ms, kind: cost_storm, rate: 100, senders: 2, duration: 7 s, timeout: 5 s }
+  - { at: 1100 ms, kind: power_loss, node: 0, duration: 5 s }
 objectives:
-  - { availability: 99.9, recovery: 1 s }
+  - { availability: 50, recovery: 4500 ms }

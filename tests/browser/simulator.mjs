@@ -83,7 +83,7 @@ await withPage(async page => {
     await scrubTo(seconds + 0.25);
   }
 
-  await attack(0.5, '#false_reports', { 'target-agent': 'agent-1' });
+  await attack(0.5, '#false_reports', { 'fault-duration': 'for 1 s', 'target-agent': 'agent-1' });
   assert.match(await card('agent-1').getAttribute('class'), /lying/);
   assert.match(await card('client').textContent(), /median −?\d\.\d{3}$/);
   await attack(0.6, '#node-lies', { 'target-node': 'node-3' });

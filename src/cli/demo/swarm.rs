@@ -74,7 +74,7 @@ mod tests {
 
     #[test]
     fn check_fails_without_a_takeover_or_with_rejected_updates() {
-        for (original, changed) in [("node: 0", "node: 2"), ("senders: 2", "timeout: 1 ms")] {
+        for (original, changed) in [("node: 0", "node: 2"), ("timeout: 5 s", "timeout: 1 ms")] {
             let mut screen = Screen::default();
             show_scenario(&SCENARIO.replace(original, changed), &mut screen);
             assert!(screen.has_failed(), "{changed}");

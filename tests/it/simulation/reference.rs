@@ -50,7 +50,7 @@ name: an example
 time_limit: 60 s
 nodes: 4
 validators: true
-node: { store: { lease: 300 ms } }
+node: { store: {} }
 sessions:
   - name: grid
     system: { kind: resistor_grid, side: 3 }

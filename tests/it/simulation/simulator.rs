@@ -6,11 +6,11 @@ use std::time::Duration;
 use weir_policy::invariants::Invariant;
 use weir_runtime::event::Event;
 use weir_runtime::moment::Moment;
-use weir_simulation::scenario::Scenario;
+use weir_simulation::scenario::{Scenario, StorePlan};
 use weir_simulation::trace::TraceLog;
 
 use super::{CLIENT_DISCONNECT, CRASH, DRIFT_SEED, events_of, run, session_end};
-use crate::support::simulation::{HEARTBEATS, shipped_scenarios};
+use crate::support::simulation::{HEARTBEATS, shipped_scenarios, weir};
 use crate::support::sweep::sample_or_full;
 
 const ADVERSARIAL_UPDATES: &str =
@@ -118,4 +118,15 @@ fn shipped_scenarios_match_json_schema() {
         let text = CRASH.replacen(line, "nothing: 1", 1);
         assert!(!schema_errors(&text).is_empty(), "{line}");
     }
+}
+
+#[test]
+fn simulated_store_has_the_default_lease_of_the_server() {
+    let (_, help) = weir(&["serve", "--help"]);
+    let (_, option) = help.split_once("--lease <").unwrap();
+    let (_, default) = option.split_once("[default: ").unwrap();
+    let (lease, _) = default.split_once(']').unwrap();
+
+    let plan: StorePlan = serde_saphyr::from_str(&format!("lease: {lease}")).unwrap();
+    assert_eq!(plan, StorePlan::default());
 }
