@@ -35,6 +35,8 @@ pub struct LiveEntrySolver<'a> {
     /// The factor that, multiplied by entry `i` of the scaling vector, bounds the error of `xᵢ`.
     /// `None` without a valid scaling vector.
     quotient: Option<f64>,
+    /// The estimated error of `x`, once a correction without a `quotient` has needed it.
+    x_error: Option<f64>,
     workspace: Option<PushWorkspace>,
     touched_entries: u64,
     /// The number of matrix entries that residual pushes may still read to improve the queried
@@ -56,6 +58,7 @@ impl<'a> LiveEntrySolver<'a> {
             options,
             deadline,
             quotient,
+            x_error: None,
             workspace: None,
             touched_entries: 0,
             push_budget,
@@ -248,8 +251,11 @@ impl LiveEntrySolver<'_> {
     }
 
     fn estimate_error_of_x(&mut self) -> Option<f64> {
-        let bound = self.driver.error_bound().absolute;
-        if bound.is_finite() { Some(bound) } else { self.driver.error_from_updated_factor() }
+        if self.x_error.is_none() {
+            let solved = self.driver.error_from_updated_factor();
+            self.x_error = Some(solved.unwrap_or_else(|| self.driver.error_bound().absolute));
+        }
+        self.x_error.filter(|error| error.is_finite())
     }
 }
 

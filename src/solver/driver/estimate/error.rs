@@ -131,6 +131,9 @@ impl Driver {
 
     /// Estimates the error of any `x` by one solve for its residual, if the factor can follow the changes of `A`.
     pub(crate) fn error_from_updated_factor(&mut self) -> Option<f64> {
+        if !self.backlog.is_empty() {
+            return None;
+        }
         self.updated_factor()?;
         self.system.merged();
         self.system.measure();
