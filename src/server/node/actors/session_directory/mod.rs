@@ -283,6 +283,9 @@ impl Handler<DeleteSession> for SessionDirectory {
 
     fn handle(&mut self, message: DeleteSession, _: &mut Self::Context) -> Self::Result {
         let DeleteSession(session) = message;
+        // A failover can undo the deletion of a damaged session, which then has its name again. Unless the
+        // next request reads the store, this node reports it as unknown, and can never free that name.
+        self.unreadable.remove(&session);
         let Some(entry) = self.sessions.get_mut(&session).filter(|entry| !entry.is_deleted) else {
             return MessageResult(self.delete_evicted(session));
         };
