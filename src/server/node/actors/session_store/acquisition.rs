@@ -90,14 +90,14 @@ impl Handler<AcquireSession> for SessionStore {
         };
         if let AcquireOutcome::Acquired(stored) = &mut outcome {
             stored.is_behind &= !self.environment.has_seeded_bug(SeededBug::RestoresOlderRecords);
+            // Only a store that has lost a deletion still has the session, which must then be deleted again.
+            self.deleted.remove(session);
         }
 
         // A session that is behind does not run, and the copy of its last owner may still be on its way.
         if matches!(&outcome, AcquireOutcome::Acquired(stored) if !stored.is_behind) {
             self.lost.remove(&session);
             self.fenced.remove(session);
-            // Only a store that has lost the deletion still has the session.
-            self.deleted.remove(session);
         }
         Ok(outcome)
     }
