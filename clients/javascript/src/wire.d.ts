@@ -2825,6 +2825,8 @@ export interface components {
             durability: string;
             /** @description Whether the latest write or lease renewal failed or hangs, or the node's lease has expired. */
             failing: boolean;
+            /** @description Whether the settings of Redis have changed, so that it can lose acknowledged writes. `warnings` says what to correct. */
+            unsafe_settings?: boolean;
             /**
              * Format: int64
              * @description Number of persisted sessions that could not be restored. Their data is left untouched in the store.

@@ -1,5 +1,6 @@
 """Transparent recovery from servers that are killed while a system is being updated."""
 
+import os
 import signal
 import socket
 import subprocess
@@ -38,9 +39,9 @@ class SharedServer:
         self.start()
 
     def start(self) -> None:
-        command = [find_binary(), "serve", "--bind", f"127.0.0.1:{self._port}", "--store", str(self._store)]
-        command += self._flags
-        self.process = subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL)
+        command = [find_binary(), "serve", "--bind", f"127.0.0.1:{self._port}", *self._flags]
+        environment = os.environ | {"WEIR_STORE": str(self._store)}
+        self.process = subprocess.Popen(command, env=environment, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL)
         assert self.url.encode() in self.process.stdout.readline()
 
     def __enter__(self) -> "SharedServer":
