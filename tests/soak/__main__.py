@@ -1,6 +1,7 @@
 """Soak test of a cluster under faults, on Linux. TEST_SERVER names the `weir` binary.
 
-Fails if a durable update is lost or applied twice, or if memory grows. Reports the availability.
+Fails if a durable update is lost or applied twice, or if memory grows. Reports the availability, and how often
+a node without a fault has lost its lease or a session. WEIR_LEASE sets another lease than the default.
 """
 
 import argparse
@@ -26,11 +27,15 @@ MAX_GROWTH = {"node KiB": 2048, "node descriptors": 10, "Redis KiB": 512}
 
 
 def run_under_faults(cluster, steps, seconds):
-    """Repeats each step in its own thread. Returns the faults by start time, and the usage before each."""
+    """Repeats each step in its own thread.
+
+    Returns the faults by start time, the usage before each, and the counts of takeovers and expired leases.
+    """
     stopped = threading.Event()
     deadline = time.monotonic() + seconds
     faults = {}
     samples = []
+    lease_events = Counter()
 
     def repeat(step):
         try:
@@ -47,8 +52,10 @@ def run_under_faults(cluster, steps, seconds):
         cleanup.callback(stopped.set)
 
         for fault in cluster.faults():
-            if stopped.wait(cluster.rng.uniform(5, 15)) or time.monotonic() > deadline:
-                return faults, samples
+            has_failed = stopped.wait(cluster.rng.uniform(5, 15))
+            lease_events.update(cluster.take_lease_events())
+            if has_failed or time.monotonic() > deadline:
+                return faults, samples, lease_events
             samples.append(cluster.usage())
             print(time.strftime("%T", time.gmtime()), samples[-1], fault.__name__, flush=True)
             faults[time.monotonic()] = fault.__name__
@@ -126,8 +133,9 @@ def soak(cluster, seconds):
         steps.append(partial(subscriber.subscribe, assigner.path, frames=100))
 
     started = time.monotonic()
-    faults, samples = run_under_faults(cluster, steps, seconds)
+    faults, samples, lease_events = run_under_faults(cluster, steps, seconds)
     report(clients, writers, faults, time.monotonic() - started)
+    print(f"leases: {dict(sorted(lease_events.items()))}")
 
     for writer in writers:
         writer.verify()

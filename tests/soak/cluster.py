@@ -5,6 +5,7 @@ import os
 import re
 import subprocess
 import time
+from collections import Counter
 from contextlib import closing
 from http.client import HTTPConnection
 from pathlib import Path
@@ -32,6 +33,7 @@ class Process:
         self.cleanup = cleanup
         self.port = free_port()
         self.command = [*command, "--port", str(self.port)]
+        self.log_offset = 0
         folder.mkdir()
 
     def start(self):
@@ -46,6 +48,14 @@ class Process:
         self.child.send_signal(signal)
         status = self.child.wait(120)
         assert status == (0 if signal == SIGTERM else -signal), f"{self.folder.name} exited with {status}"
+
+    def take_log(self):
+        """Returns what has been logged since the previous call."""
+        with open(self.folder / "log") as log:
+            log.seek(self.log_offset)
+            text = log.read()
+            self.log_offset = log.tell()
+        return text
 
     def redis(self, *command):
         """Returns the output of a Redis command, which is empty if the server is down."""
@@ -71,6 +81,9 @@ class Cluster:
         self.cleanup = cleanup
         self.rng = rng
         self.network = Network(cleanup)
+        # The node that the latest fault has stopped, frozen or cut off.
+        self.failed_node = None
+        self.has_failed_over = False
 
         self.stores = self.start_stores()
         self.sentinels = self.start_sentinels()
@@ -113,7 +126,7 @@ class Cluster:
     def start_nodes(self):
         hosts = ",".join(f"127.0.0.1:{sentinel.public_port}" for sentinel in self.sentinels)
         # One replica suffices, because Sentinel promotes the one with the most data.
-        flags = f"--store redis+sentinel://{hosts}/main?replicas=1 --durability sync --max-session-duration 24h"
+        flags = f"--store redis+sentinel://{hosts}/main?replicas=1 --max-session-duration 24h"
         command = [WEIR, "serve", "--workers", "2", "--http-threads", "2", "--recovery-dir", "recovery", *flags.split()]
         return [self.start(Process(self.folder / f"node-{number}", self.cleanup, command)) for number in range(3)]
 
@@ -129,13 +142,18 @@ class Cluster:
 
     def await_failover(self, former_primary):
         eventually("Sentinel promotes a replica", lambda: self.primary() is not former_primary)
+        self.has_failed_over = True
 
     def await_recovery(self):
         eventually("Redis has two replicas", lambda: self.primary().redis("INFO").count("state=online") == 2)
         eventually("all nodes are healthy", lambda: all(node.get("/health") for node in self.nodes))
 
+    def choose_failed_node(self, candidates):
+        self.failed_node = self.rng.choice(candidates)
+        return self.failed_node
+
     def kill_node(self, signal=SIGKILL):
-        node = self.rng.choice(self.victims)
+        node = self.choose_failed_node(self.victims)
         node.stop(signal)
         time.sleep(self.rng.uniform(0, 5))
         node.start()
@@ -144,9 +162,9 @@ class Cluster:
         self.kill_node(SIGTERM)
 
     def pause_node(self):
-        node = self.rng.choice(self.nodes)
+        node = self.choose_failed_node(self.nodes)
         node.child.send_signal(SIGSTOP)
-        time.sleep(self.rng.uniform(1, 8))  # The lease is 3 seconds.
+        time.sleep(self.rng.uniform(1, 8))
         node.child.send_signal(SIGCONT)
 
     def kill_primary(self, *nodes):
@@ -161,16 +179,17 @@ class Cluster:
 
     def kill_primary_and_node(self):
         """Leaves no owner that could write its sessions again, so that they depend on replication alone."""
-        self.kill_primary(self.rng.choice(self.victims))
+        self.kill_primary(self.choose_failed_node(self.victims))
 
     def cut_off_node(self):
-        with self.network.partition(self.rng.choice(self.nodes)):
+        with self.network.partition(self.choose_failed_node(self.nodes)):
             time.sleep(self.rng.uniform(1, 8))
 
     def cut_off_zone(self):
         """Cuts off the primary, which stays writable, with a Sentinel and a node. Clients still reach that node."""
         primary = self.primary()
-        with self.network.partition(primary, self.rng.choice(self.sentinels[1:]), self.rng.choice(self.nodes)):
+        node = self.choose_failed_node(self.nodes)
+        with self.network.partition(primary, self.rng.choice(self.sentinels[1:]), node):
             self.await_failover(primary)
             time.sleep(self.rng.uniform(1, 8))
 
@@ -187,6 +206,23 @@ class Cluster:
         ]
         while True:
             yield from self.rng.sample(kinds, len(kinds))
+
+    def take_lease_events(self):
+        """Counts the sessions that running nodes have lost to others since the previous call, and their expired leases.
+
+        Either is needless on a node without a fault, except that every lease expires while Redis fails over.
+        """
+        events = Counter()
+        for node in self.nodes:
+            log = node.take_log()
+            has_failed = node is self.failed_node
+            events["takeovers" if has_failed else "needless takeovers"] += log.count("session ended: moved")
+            is_cut_off = has_failed or self.has_failed_over
+            events["expiries" if is_cut_off else "needless expiries"] += log.count('event="lease_expired"')
+
+        self.failed_node = None
+        self.has_failed_over = False
+        return events
 
     def key_sizes(self):
         return json.loads(self.primary().redis("EVAL", KEY_SIZES, "0"))

@@ -2,9 +2,18 @@
 
 import os
 import socket
+import struct
 import threading
 from contextlib import contextmanager, suppress
 from pathlib import Path
+
+NETLINK_SOCK_DIAG = 4
+SOCK_DIAG_BY_FAMILY = 20
+NLM_F_REQUEST = 1
+ALL_STATES = 0xFFFFFFFF
+NO_COOKIE = -1
+# Of `idiag_inode` in a reply, with its header.
+INODE_OFFSET = 84
 
 
 class Network:
@@ -69,10 +78,27 @@ class Network:
 
     def process_of(self, client):
         """Returns the process at the other end of an accepted connection, or None."""
-        ends = [f"0100007F:{port:04X}" for _, port in (client.getpeername(), client.getsockname())]
-        rows = (line.split() for line in Path("/proc/net/tcp").read_text().splitlines())
-        sockets = {f"socket:[{row[9]}]" for row in rows if row[1:3] == ends}
-        return next((process for process in self.processes if sockets & open_files(process)), None)
+        file = f"socket:[{peer_inode(client)}]"
+        return next((process for process in self.processes if file in open_files(process)), None)
+
+
+def peer_inode(connection):
+    """Returns the inode of the socket at the other end of a local connection, or 0 if that is closed.
+
+    It asks for that one socket, as in sock_diag(7). Reading /proc/net/tcp takes 40 ms on a busy machine, so the
+    proxies would fall behind whenever all clients reconnect.
+    """
+    (source, source_port), (target, target_port) = connection.getpeername(), connection.getsockname()
+    addresses = socket.inet_aton(source), socket.inet_aton(target)
+    socket_id = struct.pack("!HH16s16sIq", source_port, target_port, *addresses, 0, NO_COOKIE)
+    request = struct.pack("=BBxxI", socket.AF_INET, socket.IPPROTO_TCP, ALL_STATES) + socket_id
+    header = struct.pack("=IHH8x", 16 + len(request), SOCK_DIAG_BY_FAMILY, NLM_F_REQUEST)
+
+    with socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, NETLINK_SOCK_DIAG) as kernel:
+        kernel.send(header + request)
+        reply = kernel.recv(1024)
+    (kind,) = struct.unpack_from("=H", reply, 4)
+    return struct.unpack_from("=I", reply, INODE_OFFSET)[0] if kind == SOCK_DIAG_BY_FAMILY else 0
 
 
 def open_files(process):
