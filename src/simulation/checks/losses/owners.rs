@@ -160,16 +160,21 @@ impl OwnerLoss {
             Event::SessionEnded { .. } => Some(false),
             _ => None,
         });
-        // A worker that panics takes the only copy with it, and a session that ends needs none.
+        // A worker that panics takes the only copy with it. The session does not wait for its worker, so
+        // that can happen after its end.
+        let has_panicked = after
+            .iter()
+            .take_while(|record| !matches!(record.event, Event::SessionOpened { .. }))
+            .any(|record| matches!(record.event, Event::QuantumFailed { .. }));
+        // A session that ends for good needs no copy.
         let is_resumable = after.iter().find_map(|record| match record.event {
-            Event::QuantumFailed { .. } => Some(false),
             Event::SessionEnded { reason, .. } => {
                 use EndReason::{Draining, Evicted, Lost, Moved};
                 Some(matches!(reason, Draining | Evicted | Lost | Moved))
             }
             _ => None,
         });
-        let is_due = was_in_memory == Some(true) && is_resumable != Some(false);
+        let is_due = was_in_memory == Some(true) && !has_panicked && is_resumable != Some(false);
         (is_due && self.has_run_on(reported_at)).then(|| "its owner saved no copy".to_owned())
     }
 }
