@@ -24,6 +24,8 @@ pub struct ProcessId(pub u64);
 pub struct Handover {
     pub process: ProcessId,
     pub version: SystemVersion,
+    /// See [`StoredState::author`].
+    pub author: Option<ProcessId>,
 }
 
 /// What a shared store has of a session, apart from its records.
@@ -36,6 +38,8 @@ pub struct StoredState {
     pub owner: Option<ProcessId>,
     /// The version that the last stored update has produced, or 0.
     pub version: SystemVersion,
+    /// The process that has written that update. After a rollback, another can issue the same version.
+    pub author: Option<ProcessId>,
     /// Newest first, with one entry per process.
     pub handovers: Vec<Handover>,
     /// Whether the log has all its parts.
@@ -48,9 +52,13 @@ pub struct StoredState {
 impl StoredState {
     /// Returns the handovers after the session is taken from its owner.
     pub fn next_handovers(&self) -> Vec<Handover> {
-        let latest = self.owner.map(|process| Handover { process, version: self.version });
         let earlier = self.handovers.iter().filter(|handover| Some(handover.process) != self.owner);
-        latest.into_iter().chain(earlier.copied()).take(MAX_HANDOVERS).collect()
+        self.current_handover().into_iter().chain(earlier.copied()).take(MAX_HANDOVERS).collect()
+    }
+
+    /// Returns what the owner would hand over now.
+    fn current_handover(&self) -> Option<Handover> {
+        self.owner.map(|process| Handover { process, version: self.version, author: self.author })
     }
 }
 
@@ -75,9 +83,12 @@ struct Inheritance {
 }
 
 impl Inheritance {
-    /// Returns whether the predecessor has reached `handover` from this state, in the same epoch.
-    fn leads_to(&self, handover: &Handover) -> bool {
+    /// Returns whether the predecessor has reached `handover` from this state with its own updates, in the
+    /// same epoch. `author` is that of this state.
+    fn leads_to(&self, handover: &Handover, author: Option<ProcessId>) -> bool {
+        let is_unchanged = (handover.version, handover.author) == (self.version, author);
         Some(handover.process) == self.predecessor
+            && (is_unchanged || handover.author == self.predecessor)
             && handover.version >= self.version
             && epoch_of(handover.version.0) <= self.epoch
     }
@@ -94,6 +105,8 @@ pub struct Claim {
     acknowledged: Option<u64>,
     /// The version that the last durable update has produced.
     version: SystemVersion,
+    /// The process that has written that update.
+    author: Option<ProcessId>,
     inherited: Inheritance,
 }
 
@@ -102,7 +115,7 @@ impl Claim {
     pub fn of_new_session(process: ProcessId) -> Self {
         let version = SystemVersion::default();
         let inherited = Inheritance::default();
-        Self { process, epoch: 0, sent: 0, acknowledged: None, version, inherited }
+        Self { process, epoch: 0, sent: 0, acknowledged: None, version, author: None, inherited }
     }
 
     /// Returns the claim to the epoch after that of `stored`. `previous` is the claim with which
@@ -116,6 +129,7 @@ impl Claim {
             sent: 0,
             acknowledged: Some(0),
             version: stored.version,
+            author: stored.author,
             inherited: previous.map_or(inherited, |claim| claim.inherited),
         }
     }
@@ -135,13 +149,17 @@ impl Claim {
         // The first version of an epoch is no update, so a store that lacks it has lost nothing.
         let update = version.filter(|version| version.0 != epoch_start(epoch_of(version.0)));
         self.sent += 1;
-        WriteId { sequence: self.sent, version: update.unwrap_or(self.version) }
+        match update {
+            Some(version) => WriteId { sequence: self.sent, version, author: Some(self.process) },
+            None => WriteId { sequence: self.sent, version: self.version, author: self.author },
+        }
     }
 
     /// Records that `write` is durable.
     pub fn acknowledge(&mut self, write: WriteId) {
         self.acknowledged = Some(write.sequence);
         self.version = write.version;
+        self.author = write.author;
     }
 
     /// Compares this claim with what the store has of the session.
@@ -180,12 +198,15 @@ impl Claim {
         }
 
         // The store may have lost only the takeover by this process, as it does if that was made on an
-        // isolated primary. The session is then unchanged, or the predecessor has continued it. Numbers prove
-        // that for an inherited version alone: two primaries can issue one epoch twice, for different updates.
-        let current = stored.owner.map(|process| Handover { process, version: stored.version });
-        let is_continued =
-            current.iter().chain(&stored.handovers).any(|reached| self.inherited.leads_to(reached));
-        self.version == self.inherited.version && (stored.version == self.version || is_continued)
+        // isolated primary. The session is then unchanged, or the predecessor has continued it. A number alone
+        // proves neither, because two primaries can issue one epoch twice, for different updates.
+        let is_unchanged = (stored.version, stored.author) == (self.version, self.author);
+        let current = stored.current_handover();
+        let is_continued = current
+            .iter()
+            .chain(&stored.handovers)
+            .any(|reached| self.inherited.leads_to(reached, self.author));
+        self.version == self.inherited.version && (is_unchanged || is_continued)
     }
 }
 
@@ -196,6 +217,8 @@ pub struct WriteId {
     pub sequence: u64,
     /// The [`StoredState::version`] after the write.
     pub version: SystemVersion,
+    /// The [`StoredState::author`] after the write.
+    pub author: Option<ProcessId>,
 }
 
 #[cfg(test)]
@@ -235,35 +258,44 @@ mod tests {
         prop::collection::vec((0..3_usize, step), 0..24)
     }
 
-    /// A verdict on the claim of the process with this index.
+    /// A verdict on the claim of one process.
     struct Judgment {
-        index: usize,
         verdict: Verdict,
         /// Whether the store really lacked one of the claim's updates.
         is_missing: bool,
     }
 
     /// Runs `steps` on three processes. Each judges its claim before its step.
+    ///
+    /// A process whose updates may have been rolled back is replaced once it has no claim. Otherwise it could
+    /// issue the same version again, which no verdict detects.
     fn run(steps: &[(usize, Step)]) -> Vec<Judgment> {
         let state = StoredState { is_complete: true, ..StoredState::default() };
         let mut past = vec![Store { state, updates: vec![] }];
         let mut owners: [Option<Owner>; 3] = Default::default();
+        let mut processes = [0, 1, 2].map(ProcessId);
         let mut verdicts = vec![];
 
         for (number, &(index, step)) in steps.iter().enumerate() {
             let mut store = past.last().unwrap().clone();
-            let process = ProcessId(index as u64);
             let owner = &mut owners[index];
             if let Some(Owner { claim, updates, .. }) = owner {
                 let verdict = claim.judge(Some(&store.state));
                 let is_missing = !store.updates.starts_with(updates);
-                verdicts.push(Judgment { index, verdict, is_missing });
+                verdicts.push(Judgment { verdict, is_missing });
                 owner.take_if(|_| verdict != Verdict::Owned);
+                if verdict == Verdict::Lost {
+                    processes[index].0 += 3;
+                }
             }
+            let process = processes[index];
 
             match (step, owner.as_mut()) {
                 (Step::RollBack(target), _) => {
                     past.truncate(1 + target.index(past.len()));
+                    for (process, owner) in processes.iter_mut().zip(&owners) {
+                        process.0 += if owner.is_none() { 3 } else { 0 };
+                    }
                     continue;
                 }
                 (Step::Update, Some(Owner { claim, updates, version })) => {
@@ -274,6 +306,7 @@ mod tests {
                     store.updates.push(number);
                     store.state.sequence = write.sequence;
                     store.state.version = write.version;
+                    store.state.author = write.author;
                 }
                 (Step::Acquire | Step::Update, previous) => {
                     let previous = previous.map(|owner| &owner.claim);
@@ -298,13 +331,8 @@ mod tests {
         }
 
         #[test]
-        fn missing_update_of_the_only_writer_is_a_loss(mut steps in steps(1)) {
-            for (index, step) in &mut steps {
-                if let Step::Update = step {
-                    *index = 0;
-                }
-            }
-            for judged in run(&steps).iter().filter(|judged| judged.index == 0 && judged.is_missing) {
+        fn missing_update_is_a_loss(steps in steps(1)) {
+            for judged in run(&steps).iter().filter(|judged| judged.is_missing) {
                 prop_assert_eq!(judged.verdict, Verdict::Lost);
             }
         }
@@ -320,6 +348,25 @@ mod tests {
 
         assert_eq!(claim.judge(Some(&stored)), Verdict::Superseded);
         assert_eq!(claim.judge(None), Verdict::Lost);
+    }
+
+    #[test]
+    fn inherited_version_that_another_process_has_issued_again_is_a_loss() {
+        let written_by = |process| StoredState {
+            epoch: 1,
+            owner: Some(ProcessId(process)),
+            version: SystemVersion(epoch_start(1) + 1),
+            author: Some(ProcessId(process)),
+            is_complete: true,
+            ..StoredState::default()
+        };
+        let claim = Claim::after(&written_by(1), ProcessId(3), None);
+
+        assert_eq!(claim.judge(Some(&written_by(1))), Verdict::Superseded);
+        assert_eq!(claim.judge(Some(&written_by(2))), Verdict::Lost);
+
+        let inherited_by_predecessor = StoredState { owner: Some(ProcessId(1)), ..written_by(2) };
+        assert_eq!(claim.judge(Some(&inherited_by_predecessor)), Verdict::Lost);
     }
 
     #[test]

@@ -35,7 +35,9 @@ pub struct RestoredSession {
 pub enum RecoveryError {
     #[error("the store has lost its records")]
     Lost,
-    #[error("the store has lost durable updates of it; see `session_lost` in the log")]
+    #[error(
+        "the store has lost durable updates of it, or its deletion; see `session_lost` in the log"
+    )]
     Behind,
     #[error("invalid checkpoint: {0}")]
     Session(RecordError),

@@ -124,8 +124,8 @@ pub struct LeaseRenewal {
     /// and key), as other nodes see it.
     pub local: Peer,
     pub peers: Vec<Peer>,
-    /// Whether the connection was replaced since the previous renewal, or any primary has restarted, failed
-    /// over or been erased.
+    /// Whether the connection was replaced since the previous renewal, any primary has restarted, failed
+    /// over or been erased, or a node has stopped a lost session that another one may be serving.
     pub has_store_changed: bool,
     /// Whether the store had this process's lease as valid.
     pub was_held: bool,

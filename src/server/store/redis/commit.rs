@@ -108,7 +108,11 @@ impl RedisStorage {
     ) -> Result<(), StorageError> {
         match (Outcome::parse(reply)?, id) {
             (Outcome::Applied, _) => Ok(()),
-            (Outcome::Rejected(_), None) => Err(StorageError::Fenced),
+            (Outcome::Rejected(found), None) => {
+                // The session has another owner, which it also has if Redis has lost its takeover.
+                self.check_claim(session, found.as_ref())?;
+                Err(StorageError::Fenced)
+            }
             (Outcome::Rejected(found), Some(_)) => {
                 self.check_claim(session, found.as_ref())?;
                 Err(StorageError::NeedsCheckpoint)

@@ -3,7 +3,7 @@
 //!
 //! | key | contents |
 //! |---|---|
-//! | `weir:{nodes}` | hash: `EXPIRY KEY JSON` by node address |
+//! | `weir:{nodes}` | hash: `EXPIRY KEY JSON` by node address, and `stops`, which makes all nodes verify their sessions when it changes |
 //! | `weir:{nodes}:secret` | the time of its creation, and the secret for signed links |
 //!
 //! Times are on the clock of Redis. An expired lease stays until its node's sessions are taken over.
@@ -20,7 +20,7 @@ use weir_policy::ids::PublicKey;
 use super::connection::{RedisConnection, Reply, parse_reply, script};
 use super::identity::{Lease, NodeIdentity};
 use super::primaries::{MarkerKeys, Primaries, PrimaryChange};
-use super::scripts::{LEASES, SECRET};
+use super::scripts::{COUNT_STOP, LEASES, SECRET};
 use super::settings::{Safety, SettingsCheck};
 use crate::{LeaseRenewal, LeaseStore, Peer, SharedSecret, StorageError};
 
@@ -49,6 +49,8 @@ pub(crate) struct Nodes {
     pub leases: BTreeMap<SocketAddr, NodeLease>,
     /// The lease that the command addressed, as it was before.
     previous: Option<NodeLease>,
+    /// How often a node has stopped a lost session that another one may be serving.
+    stops: Option<String>,
 }
 
 /// A lease as it was read from Redis.
@@ -85,13 +87,22 @@ impl Nodes {
         action("forget", address)
     }
 
+    /// Returns the command after which each node verifies its sessions, at its next renewal.
+    pub(crate) fn count_stop_command() -> Cmd {
+        script(&COUNT_STOP, &[NODES_KEY.to_owned()])
+    }
+
     pub(crate) fn parse(reply: Reply) -> Result<Self, StorageError> {
         let (now_ms, previous, fields): (u64, String, BTreeMap<String, String>) =
             parse_reply(reply?)?;
         let leases = fields.iter().filter_map(|(address, text)| {
             Some((address.parse().ok()?, NodeLease::parse(text, now_ms)?))
         });
-        Ok(Self { leases: leases.collect(), previous: NodeLease::parse(&previous, now_ms) })
+        Ok(Self {
+            leases: leases.collect(),
+            previous: NodeLease::parse(&previous, now_ms),
+            stops: fields.get("stops").cloned(),
+        })
     }
 
     /// Returns the lease of `address`, unless it has expired.
@@ -117,6 +128,8 @@ pub(crate) struct RedisLeases {
     published: Arc<Published>,
     /// The number of connects that the previous renewal saw.
     connects: u64,
+    /// The count of stopped sessions that it saw.
+    stops: Option<String>,
     /// The primaries as they were last read.
     primaries: Primaries,
     marker_keys: MarkerKeys,
@@ -138,6 +151,7 @@ impl RedisLeases {
             identity,
             published,
             connects: 0,
+            stops: None,
             primaries,
             marker_keys: MarkerKeys::default(),
             has_failed: false,
@@ -188,6 +202,8 @@ impl RedisLeases {
         let change = self.refresh_primaries()?;
         let has_reconnected = self.connects != self.connection.connects;
         self.connects = self.connection.connects;
+        let has_new_stop = self.stops != nodes.stops;
+        self.stops.clone_from(&nodes.stops);
 
         // Outside a cluster, the first connection that reaches a new primary has reset the others.
         if self.has_failed || (change != PrimaryChange::None && self.connection.is_cluster()) {
@@ -202,7 +218,7 @@ impl RedisLeases {
         Ok(LeaseRenewal {
             local: lease.to_peer(self.identity.address, self.identity.lease),
             peers: nodes.peers_of(self.identity.address),
-            has_store_changed: has_reconnected || change != PrimaryChange::None,
+            has_store_changed: has_reconnected || has_new_stop || change != PrimaryChange::None,
             was_held,
             was_erased: change == PrimaryChange::Erasure,
             is_full: self.primaries.is_any_full(),

@@ -8,7 +8,7 @@
 //!
 //! | field | contents |
 //! |---|---|
-//! | `epoch`, `sequence`, `version`, `handovers` | those of [`StoredState`]; the last one in JSON |
+//! | `epoch`, `sequence`, `version`, `author`, `handovers` | those of [`StoredState`]; the last one in JSON |
 //! | `owner` | the address and run of a process, `deleted`, or nothing for a released or stopped session |
 //! | `parts` | the length that the log must have |
 //! | `confirmations` | how often owners have confirmed the session |
@@ -21,7 +21,7 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use ::redis::{Cmd, cmd};
-use weir_policy::claim::{Claim, StoredState, WriteId};
+use weir_policy::claim::{Claim, ProcessId, StoredState, WriteId};
 use weir_policy::ids::{SessionId, SystemVersion};
 
 use super::connection::{ROUND_TRIP_BYTES, Reply, parse_reply, script};
@@ -65,6 +65,7 @@ impl SessionHash {
             sequence: number("sequence")?.unwrap_or_default(),
             owner: owner.map(Owner::process),
             version: SystemVersion(number("version")?.unwrap_or_default()),
+            author: number("author")?.map(ProcessId),
             handovers: handovers.transpose().map_err(malformed)?.unwrap_or_default(),
             is_complete: number("parts")? == Some(log_length),
             is_deleted: owner_text == "deleted" || owner_text == "ended",
@@ -166,6 +167,8 @@ impl Write<'_> {
         command.arg(self.id.sequence).arg(self.id.version.0);
         command.arg(kind).arg(acknowledged.unwrap_or_default());
         command.arg(staged_parts).arg(part);
+        // `None` adds no argument.
+        command.arg(self.id.author.map(|process| process.0));
         Ok(command)
     }
 

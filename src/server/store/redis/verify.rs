@@ -4,6 +4,7 @@ use weir_policy::claim::Verdict;
 use weir_policy::ids::SessionId;
 
 use super::RedisStorage;
+use super::leases::Nodes;
 use super::listing::register;
 use super::records::{SessionHash, confirm_command, stop_command};
 use crate::{StorageError, WriteFailures};
@@ -47,8 +48,12 @@ impl RedisStorage {
             Verdict::Owned => Ok(()),
             Verdict::Superseded => Err(StorageError::Fenced),
             Verdict::Lost => {
-                if found.is_some() {
+                if let Some(hash) = found {
                     self.connection.write(&stop_command(session, claim))?;
+                    // Another node may be serving the older records from its memory.
+                    if hash.owner != Some(self.identity.owner()) {
+                        self.connection.write(&Nodes::count_stop_command())?;
+                    }
                 }
                 Err(StorageError::Lost)
             }

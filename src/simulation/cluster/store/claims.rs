@@ -93,6 +93,7 @@ impl Claims {
                 Err(StorageError::NeedsCheckpoint)
             }
             (Outcome::Rejected, Change::Delete(_)) => {
+                self.give_up_unless_owned(store, session)?;
                 self.disown(session);
                 Err(StorageError::Fenced)
             }
@@ -175,8 +176,10 @@ impl Claims {
             Verdict::Owned => Ok(()),
             Verdict::Superseded => Err(StorageError::Fenced),
             Verdict::Lost => {
-                if stored.is_some() {
+                if let Some(stored) = stored {
+                    let is_own = stored.owner == Some(self.writer.into());
                     store.stop(session, claim.epoch());
+                    store.stops += u64::from(!is_own);
                     store.await_replicas()?;
                 }
                 Err(StorageError::Lost)

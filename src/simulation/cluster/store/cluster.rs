@@ -25,7 +25,12 @@ impl Cluster for MountedStore {
 
     fn take_leases(&mut self) -> Option<Box<dyn LeaseStore>> {
         let store = self.store.clone();
-        Some(Box::new(MountedLeases { store, writer: self.writer, run_seen: self.run_seen }))
+        Some(Box::new(MountedLeases {
+            store,
+            writer: self.writer,
+            run_seen: self.run_seen,
+            stops_seen: 0,
+        }))
     }
 
     fn has_reconnected(&mut self) -> bool {

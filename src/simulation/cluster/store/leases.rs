@@ -16,6 +16,8 @@ pub(super) struct MountedLeases {
     pub writer: Writer,
     /// The run of the store at the last renewal.
     pub run_seen: u64,
+    /// Its count of stopped sessions then.
+    pub stops_seen: u64,
 }
 
 impl LeaseStore for MountedLeases {
@@ -48,6 +50,7 @@ impl LeaseStore for MountedLeases {
 
         let was_held = previous.is_some_and(|lease| lease.process == process && lease.until > now);
         let previous_run = std::mem::replace(&mut self.run_seen, contents.runs.current);
+        let previous_stops = std::mem::replace(&mut self.stops_seen, contents.stops);
         let peer = |(node, lease): (&NodeId, &Lease)| Peer {
             address: node_address(*node),
             name: node.to_string(),
@@ -63,7 +66,8 @@ impl LeaseStore for MountedLeases {
         Ok(LeaseRenewal {
             local,
             peers,
-            has_store_changed: previous_run != contents.runs.current,
+            has_store_changed: previous_run != contents.runs.current
+                || previous_stops != contents.stops,
             was_held,
             was_erased: previous_run < contents.runs.last_erased,
             is_full: contents.is_full(),

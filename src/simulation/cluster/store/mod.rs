@@ -82,6 +82,8 @@ struct Contents {
     full_until: Moment,
     outages: BTreeMap<NodeId, Outage>,
     runs: Runs,
+    /// How often a node has stopped a lost session that another one may be serving.
+    stops: u64,
     evidence: Evidence,
 }
 
@@ -189,6 +191,7 @@ impl Store {
             full_until: Moment::default(),
             outages: BTreeMap::new(),
             runs: Runs::default(),
+            stops: 0,
             evidence: Evidence::default(),
         })))
     }

@@ -132,6 +132,7 @@ impl Contents {
         entry.state.owner = Some(write.writer.into());
         entry.state.sequence = write.id.sequence;
         entry.state.version = write.id.version;
+        entry.state.author = write.id.author;
         entry.state.is_complete = true;
 
         entry.version = write.version.unwrap_or(entry.version);

@@ -188,6 +188,29 @@ fn promotion_of_a_stale_replica_stops_the_session_until_its_copy_is_restored() {
 }
 
 #[test]
+fn former_owner_stops_serving_once_its_successor_reports_the_loss_of_the_takeover() {
+    let mut redis = Unreplicated::start();
+    let former = Node::with_store(&redis.url(), "");
+    create_with_updates(former.address, 2);
+    let mut owner = Owner::start(&redis.url(), "");
+    redis.stall_replica();
+    former.process.signal(Signal::STOP);
+    add_durably(&owner.node, COUNTER, 1);
+
+    owner.node.process.signal(Signal::STOP);
+    redis.fail_over();
+    former.process.signal(Signal::CONT);
+    assert_eq!(former.additions(COUNTER), 2);
+
+    owner.node.process.signal(Signal::CONT);
+    owner.await_loss_of_counter();
+    eventually("the former owner has stopped the session", || {
+        let response = get(former.address, &format!("{COUNTER}/solution"));
+        (response.json()["type"] == "/problems/session-damaged").then_some(())
+    });
+}
+
+#[test]
 fn evicted_session_on_a_stale_replica_has_no_copy_and_is_salvaged() {
     let mut redis = Unreplicated::start();
     let mut owner = Owner::start(&redis.url(), "--max-idle 100ms --evictable-after 100ms");

@@ -89,9 +89,11 @@ impl Handler<AcquireSession> for SessionStore {
             outcome => outcome,
         };
         if let AcquireOutcome::Acquired(stored) = &mut outcome {
-            stored.is_behind &= !self.environment.has_seeded_bug(SeededBug::RestoresOlderRecords);
-            // Only a store that has lost a deletion still has the session, which must then be deleted again.
+            // Only a store that has lost a deletion still has the session. It does not run, and a client
+            // must delete it again.
+            stored.is_behind |= self.deleted.contains(session);
             self.deleted.remove(session);
+            stored.is_behind &= !self.environment.has_seeded_bug(SeededBug::RestoresOlderRecords);
         }
 
         // A session that is behind does not run, and the copy of its last owner may still be on its way.

@@ -35,7 +35,7 @@ impl SessionStore {
     /// Stops writing `session`. The storage would reject its writes and appear to fail permanently or, if
     /// the session returned to this node, append them to a later epoch.
     pub(super) fn give_up(&mut self, session: SessionId, error: StorageError) {
-        let last_checkpoint = self.unwritten.take_waiting(session);
+        let last_checkpoint = self.unwritten.take_checkpoint(session);
         if error == StorageError::Lost {
             self.report_loss(session);
             self.lost.insert(session);

@@ -62,7 +62,7 @@ impl UnwrittenCheckpoints {
 
     /// Forgets a session, and returns its rejected checkpoint. That may be its last one even without a
     /// close marker, because a commit can come between the two.
-    pub(crate) fn take_waiting(&mut self, session: SessionId) -> Option<StorageWrite> {
+    pub(crate) fn take_checkpoint(&mut self, session: SessionId) -> Option<StorageWrite> {
         self.latest.remove(&session)?.checkpoint
     }
 

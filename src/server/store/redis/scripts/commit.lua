@@ -7,6 +7,8 @@ local is_checkpoint = ARGV[5] == 'checkpoint'
 -- The writer's last durable write, or nil if the session is new.
 local acknowledged = tonumber(ARGV[6])
 local staged_parts, last_part = tonumber(ARGV[7]), ARGV[8]
+-- The process that has produced `version`, or nil if the session has had no update.
+local author = ARGV[9]
 
 local is_own = stored and stored.owner == owner and stored.epoch == epoch
 if is_own and stored.sequence >= sequence then
@@ -53,4 +55,7 @@ end
 
 redis.call('HSET', state_key, 'epoch', epoch, 'owner', owner, 'sequence', sequence, 'version', version,
   'parts', redis.call('LLEN', log_key))
+if author then
+  redis.call('HSET', state_key, 'author', author)
+end
 return APPLIED

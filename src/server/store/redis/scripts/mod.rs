@@ -23,6 +23,7 @@ scripts! {
     ADD_MEMBER: "add_member.lua";
     CREATE_KEY: "create_key.lua";
 
+    COUNT_STOP: "cluster/count_stop.lua";
     FORMAT: "cluster/format.lua";
     LEASES: "cluster/leases.lua";
     PRIMARY_MARKER: "cluster/primary_marker.lua";
