@@ -248,8 +248,9 @@ impl From<NodeError> for Problem {
             | Error::Name(NameError::Unknown(_)) => problem(Kind::UnknownSession),
             Error::RestoreFailed { session, .. } | Error::ExportFailed { session, .. } => {
                 problem(Kind::SessionDamaged).with_hint(format!(
-                    "save what is intact with `weir backup --salvage`, delete the session (`DELETE \
-                     /api/v1/sessions/{session}`), and restore that file or an earlier backup"
+                    "if a node has logged `copy_saved` for the session, that file has all its \
+                     updates; otherwise save what is intact with `weir backup --salvage`. Then \
+                     delete the session (`DELETE /api/v1/sessions/{session}`), and restore the file"
                 ))
             }
             Error::NameUncertain { session, .. } => problem(Kind::SessionDamaged).with_hint(format!(

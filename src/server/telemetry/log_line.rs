@@ -176,7 +176,7 @@ pub(crate) fn message(event: &Event) -> String {
         Event::StoreErased => "the store has lost all of its data".to_owned(),
         Event::LeaseRegained => "the lease is valid again".to_owned(),
         Event::SessionLost { .. } => {
-            "the store has lost durable updates, so the session has ended".to_owned()
+            "the store has lost durable updates, so this node has stopped the session".to_owned()
         }
         Event::CopySaved { location, .. } => format!("the lost session is saved in {location}"),
         Event::CopyFailed { error, .. } => format!("the lost session cannot be saved: {error}"),
@@ -200,17 +200,20 @@ pub(crate) fn hint(event: &Event) -> Option<&'static str> {
             "report this bug, with the backtrace from the log"
         }
         Event::RestoreFailed { .. } => {
-            "save what is intact with `weir backup --salvage`, delete the session, and restore it"
+            "take the file that a node's `copy_saved` names, or else save what is intact with \
+             `weir backup --salvage`; then delete the session, and restore it"
         }
         Event::StoreFailing { .. } | Event::DurabilityLost { .. } | Event::LeaseExpired => {
             "check that the disk or Redis of --store is reachable and has free space"
         }
         Event::SessionLost { .. } | Event::StoreErased => {
-            "restore the copies that `copy_saved` names, and other sessions from a backup"
+            "restore the copies that the log lines `copy_saved` name, and other sessions from a \
+             backup; register the agents' keys first if Redis has lost them"
         }
         Event::StoreUnsafe { .. } => "correct the settings, because no node can start until then",
         Event::CopySaved { .. } => {
-            "delete what remains of the session, and pass this file to `weir restore`"
+            "if the session continues on another node, export it first, because it can have later \
+             updates; then delete what remains of it, and pass this file to `weir restore`"
         }
         Event::CopyFailed { .. } => {
             "make the folder writable, and do not stop this node before `copy_saved`"

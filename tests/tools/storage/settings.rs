@@ -112,6 +112,13 @@ fn settings_that_cannot_be_read_are_refused() {
 }
 
 #[test]
+fn user_without_info_is_told_of_the_acl() {
+    let redis = Redis::start();
+    redis.command(&["ACL", "SETUSER", "default", "-info"]);
+    assert!(refusal(&redis.unchecked_address()).contains("A Redis user for weir"));
+}
+
+#[test]
 fn setting_that_changes_later_is_reported_until_it_is_corrected() {
     let redis = Redis::start();
     let node = Process::start(&["--store", &redis.address()]);

@@ -239,8 +239,9 @@ problem_kinds! {
          Reads and deletions still work. Delete sessions or feeds, or give the store more room.";
     SessionDamaged, "session-damaged", 503, Internal, "Session damaged":
         "The session's stored records are damaged or missing, or the name may belong to such a \
-         session. Nothing was created or applied, and a retry does not help. The operator can save \
-         its intact prefix with `weir backup --salvage`, delete it, and restore that or a backup.";
+         session. Nothing was created or applied, and a retry does not help. The operator can delete \
+         it, and restore the copy that `copy_saved` names in the log. Without a copy, `weir backup \
+         --salvage` first saves its intact prefix.";
     OutcomeUnknown, "outcome-unknown", 503, Unavailable, "Outcome unknown":
         "The store has failed, or the session's owner did not respond in time, so the update or the \
          creation may or may not have taken effect. Retry with the same `sequence`, `update_id` or \

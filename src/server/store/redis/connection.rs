@@ -395,7 +395,7 @@ fn check_replicas(reply: Reply, replicas: u32) -> Result<(), StorageError> {
     if found < replicas {
         return Err(StorageError::Partitioned(format!(
             "only {found} of {replicas} Redis replicas acknowledged the write; check the replicas, \
-             or lower `replicas` in the `--store` URL"
+             or lower `replicas` in the Redis URL"
         )));
     }
     Ok(())
@@ -473,6 +473,12 @@ fn to_storage_error(error: RedisError) -> StorageError {
             "the password is missing or wrong; put it in the URL, as in redis://:PASSWORD@HOST or \
              redis://USER:PASSWORD@HOST, and pass that in WEIR_STORE",
         );
+    }
+    if has_code(&error, "NOPERM") {
+        return StorageError::new(format!(
+            "{error}; give the Redis user the ACL that the manual lists under \"A Redis user for \
+             weir\". `accept_data_loss=true` waives only `+config|get`"
+        ));
     }
     if error.to_string().contains("No such master") {
         return StorageError::new(

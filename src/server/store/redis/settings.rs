@@ -166,8 +166,9 @@ pub(crate) fn require_safe_settings(
     match SettingsCheck::new().run(connection.url(), &primaries) {
         Safety::Safe | Safety::RiskAccepted => Ok(primaries),
         Safety::Unsafe(message) => Err(StorageError::Failed(format!(
-            "{message}\nhint: configure all Redis servers alike, including the replicas. If the \
-             settings cannot be changed or read, as in a managed service, put \
+            "{message}\nhint: change each Redis server, including the replicas, first with \
+             `CONFIG SET` and then in its configuration file, so that a restart keeps the settings. \
+             If they cannot be changed or read, as in a managed service, put \
              `accept_data_loss=true` in the query of the Redis URL to accept the risk"
         ))),
     }
