@@ -15,8 +15,9 @@
 use std::ops::Range;
 use std::time::Duration;
 
-/// The lease of a node, unless its operator or a simulated scenario sets another.
-pub const DEFAULT_LEASE: Duration = Duration::from_secs(3);
+/// The lease of a node, unless its operator or a simulated scenario sets another. The manual's page of
+/// benchmarks has the measurement, under "Availability".
+pub const DEFAULT_LEASE: Duration = Duration::from_secs(1);
 
 /// Returns the time between two renewals of a lease that lasts for `lease`.
 pub fn renewal_interval(lease: Duration) -> Duration {
@@ -26,7 +27,7 @@ pub fn renewal_interval(lease: Duration) -> Duration {
 /// What a lease renewal has found.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct StoreView {
-    /// Whether the store may be another server than at the previous renewal, or has restarted.
+    /// Whether the store may have lost writes since the previous renewal, or another node has found that.
     pub has_changed: bool,
     /// Whether the store had this node's lease as expired or revoked, or lacked it.
     pub had_expired: bool,
