@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::mem::discriminant;
 use std::ops::Range;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
 use weir_policy::ids::SessionId;
@@ -31,6 +31,8 @@ pub(crate) struct StoreHealth {
     departed: Mutex<VecDeque<(Peer, Moment)>>,
     takeovers: Mutex<RecentTakeovers>,
     membership: Mutex<Option<Membership>>,
+    /// When the node began to run without a lease, if its first renewal has failed.
+    started_without_lease: OnceLock<Duration>,
     /// Whether the last lease renewal found the store full.
     is_full: AtomicBool,
     /// Whether it found settings that can lose acknowledged writes.
@@ -139,7 +141,15 @@ impl StoreHealth {
     /// Returns the time since this node's lease expired, by the local clock, or `None` if no other
     /// node can have taken over its sessions. See [`LeaseState`].
     pub(crate) fn outdated_for(&self, now: Duration) -> Option<Duration> {
-        self.lock().as_ref()?.lease_state.stale_for(now)
+        match &*self.lock() {
+            Some(membership) => membership.lease_state.stale_for(now),
+            None => self.started_without_lease.get().map(|started| now.saturating_sub(*started)),
+        }
+    }
+
+    /// Records that the first renewal has failed, so the node starts as if its lease had expired `now`.
+    pub(crate) fn start_without_lease(&self, now: Moment) {
+        self.started_without_lease.get_or_init(|| now.since(Moment::default()));
     }
 
     /// Returns whether a seeded bug makes this node disregard its lease because it has no peers.
@@ -214,7 +224,12 @@ impl StoreHealth {
                 lease_state.renew(sent..received, view);
                 (lease_state, others)
             }
-            None => (LeaseState::new(lease, sent), vec![]),
+            None => match self.started_without_lease.get() {
+                Some(&started) => {
+                    (LeaseState::acquired_late(lease, started, sent..received), vec![])
+                }
+                None => (LeaseState::new(lease, sent), vec![]),
+            },
         };
         *membership = Some(Membership { lease_state, own, others: others.clone(), warnings });
         drop(membership);

@@ -60,6 +60,18 @@ impl LeaseState {
         }
     }
 
+    /// Creates the state of a node that has run without a lease since `started`, and acquired its first
+    /// one `during` this time. It may have restored sessions, which others may have taken over since.
+    pub fn acquired_late(lease: Duration, started: Duration, during: Range<Duration>) -> Self {
+        Self {
+            lease,
+            renewed_at: during.start,
+            held_since: during.end,
+            unconfirmed_since: Some(started),
+            is_verification_due: true,
+        }
+    }
+
     /// Records a successful renewal, from its request to its response.
     pub fn renew(&mut self, during: Range<Duration>, store: StoreView) {
         // The store may have received the request at any time up to the response.
@@ -149,6 +161,15 @@ mod tests {
 
         assert!(!state.may_take_over(at(6)));
         assert!(state.may_take_over(at(7)));
+    }
+
+    #[test]
+    fn first_lease_that_comes_late_needs_a_confirmation() {
+        let mut state = LeaseState::acquired_late(LEASE, at(0), at(2)..at(2));
+        assert_eq!(state.stale_for(at(2)), Some(at(2)));
+        assert!(state.take_verification_due(at(2)));
+        state.confirm_ownership();
+        assert_eq!(state.stale_for(at(2)), None);
     }
 
     #[test]

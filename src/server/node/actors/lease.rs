@@ -52,7 +52,9 @@ impl Lease {
         let connection = Connection { store: Some(store), last_attempt: Moment::default() };
         let lease =
             Self { duration, environment, health, connection: Arc::new(Mutex::new(connection)) };
-        lease.renew();
+        if !lease.renew() {
+            lease.health.start_without_lease(lease.environment.clock.now());
+        }
         lease
     }
 
