@@ -5,9 +5,9 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use weir_policy::ids::{FrameSequence, SessionId};
 
-use super::envelope::{Header, KIND_CLOSE, decode_record, encode_record, is_format_16};
+use super::envelope::{Header, KIND_CLOSE, decode_record, encode_record, has_earlier_format};
 use super::values::Nanoseconds;
-use super::{RecordError, format_16};
+use super::{RecordError, earlier};
 
 /// The last record of a session that was closed cleanly.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -50,8 +50,8 @@ pub fn close_marker_from_bytes(
     session: SessionId,
     bytes: &[u8],
 ) -> Result<CloseMarker, RecordError> {
-    if is_format_16(bytes) {
-        return format_16::decode_close_marker(session, bytes).map(CloseMarker::after);
+    if has_earlier_format(bytes) {
+        return earlier::decode_close_marker(session, bytes).map(CloseMarker::after);
     }
     let (_, StoredCloseMarker { last_frame, unused_time }) =
         decode_record(KIND_CLOSE, Some(session), bytes)?;

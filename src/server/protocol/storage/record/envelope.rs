@@ -16,7 +16,7 @@ use serde::{Deserialize, Serialize};
 use weir_policy::digest::DigestInput;
 use weir_policy::ids::SessionId;
 
-use super::{RECORD_FORMAT, RecordError, format_16};
+use super::{RECORD_FORMAT, RecordError, earlier};
 
 pub(super) const KIND_SESSION: u8 = b's';
 pub(super) const KIND_UPDATES: u8 = b'u';
@@ -123,8 +123,8 @@ pub(super) fn intact_identity(session: SessionId, record: &[u8]) -> Option<Ident
 }
 
 /// Returns whether a record claims to have the previous format.
-pub(super) fn is_format_16(record: &[u8]) -> bool {
-    record.get(VERSION_OFFSET) == Some(&format_16::VERSION)
+pub(super) fn has_earlier_format(record: &[u8]) -> bool {
+    record.get(VERSION_OFFSET) == Some(&earlier::VERSION)
 }
 
 /// Checks the digest, the format and the kind of a record, and returns what follows them.

@@ -10,10 +10,10 @@ use weir_policy::ids::{FeedName, FeedPosition, SessionId, SessionName, UpdateSou
 use weir_solver::Update;
 
 use super::envelope::{
-    Header, KIND_FEED_BATCH, KIND_FEED_UPDATE, decode_record, encode_record, is_format_16,
+    Header, KIND_FEED_BATCH, KIND_FEED_UPDATE, decode_record, encode_record, has_earlier_format,
 };
 use super::updates::StoredUpdate;
-use super::{RecordError, format_16};
+use super::{RecordError, earlier};
 use crate::feeds::{FeedCursor, FollowerId, Hold};
 
 /// A change of a feed's entries and holds, and the feed's state after it.
@@ -134,8 +134,8 @@ impl FeedBatch {
     /// # Errors
     /// See [`RecordError`].
     pub fn from_bytes(bytes: &[u8]) -> Result<Self, RecordError> {
-        if is_format_16(bytes) {
-            return format_16::decode_feed_batch(bytes);
+        if has_earlier_format(bytes) {
+            return earlier::decode_feed_batch(bytes);
         }
         let (_, stored): (_, StoredBatch<'_>) = decode_record(KIND_FEED_BATCH, None, bytes)?;
         Ok(Self {
@@ -220,8 +220,8 @@ pub fn feed_update_to_bytes(delta: &Update, source: Option<&UpdateSource>) -> Ve
 /// # Errors
 /// See [`RecordError`].
 pub fn feed_update_from_bytes(bytes: &[u8]) -> Result<(Update, Option<UpdateSource>), RecordError> {
-    let update = if is_format_16(bytes) {
-        format_16::decode_feed_update(bytes)?
+    let update = if has_earlier_format(bytes) {
+        earlier::decode_feed_update(bytes)?
     } else {
         let (_, stored): (_, StoredUpdate<'_>) = decode_record(KIND_FEED_UPDATE, None, bytes)?;
         stored.decode()?

@@ -21,10 +21,10 @@
 mod agents;
 mod close_marker;
 mod digest;
+mod earlier;
 mod edits;
 mod envelope;
 mod feeds;
-mod format_16;
 mod keys;
 mod network;
 mod network_edits;

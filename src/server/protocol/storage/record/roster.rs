@@ -5,8 +5,8 @@ use serde_bytes::ByteArray;
 use weir_policy::ids::PublicKey;
 use weir_policy::roster::Roster;
 
-use super::envelope::{Header, KIND_ROSTER, decode_record, encode_record, is_format_16};
-use super::{RecordError, format_16};
+use super::envelope::{Header, KIND_ROSTER, decode_record, encode_record, has_earlier_format};
+use super::{RecordError, earlier};
 
 #[derive(Serialize, Deserialize)]
 struct StoredRoster<'a> {
@@ -34,8 +34,8 @@ pub fn roster_to_bytes(roster: &Roster) -> Vec<u8> {
 /// # Errors
 /// See [`RecordError`].
 pub fn roster_from_bytes(bytes: &[u8]) -> Result<Roster, RecordError> {
-    if is_format_16(bytes) {
-        return format_16::decode_roster(bytes);
+    if has_earlier_format(bytes) {
+        return earlier::decode_roster(bytes);
     }
     let (_, StoredRoster { agents }) = decode_record(KIND_ROSTER, None, bytes)?;
     let keys = agents

@@ -9,14 +9,15 @@ use weir_solver::{CsrMatrix, Network, NetworkDefinition};
 
 use super::agents::StoredAgents;
 use super::envelope::{
-    Header, Identity, KIND_SESSION, decode_record, encode_record, intact_identity, is_format_16,
+    Header, Identity, KIND_SESSION, decode_record, encode_record, has_earlier_format,
+    intact_identity,
 };
 use super::keys::StoredKeys;
 use super::network::StoredNetwork;
 use super::options::{StoredOptions, StoredStreamOptions};
 use super::rounding::StoredRounding;
 use super::values::Array;
-use super::{Checkpoint, RecordError, SessionRecord, format_16};
+use super::{Checkpoint, RecordError, SessionRecord, earlier};
 use crate::values::timestamp::Timestamp;
 
 #[derive(Serialize, Deserialize)]
@@ -96,8 +97,8 @@ impl SessionRecord {
     /// # Errors
     /// See [`RecordError`].
     pub fn from_bytes(session: SessionId, bytes: &[u8]) -> Result<Self, RecordError> {
-        if is_format_16(bytes) {
-            return format_16::decode_session(session, bytes);
+        if has_earlier_format(bytes) {
+            return earlier::decode_session(session, bytes);
         }
         let (header, stored): (_, StoredSession<'_>) =
             decode_record(KIND_SESSION, Some(session), bytes)?;
@@ -125,7 +126,7 @@ impl SessionRecord {
         let (tenant, name) = match intact_identity(session, bytes) {
             Some(found) => (Tenant::new(found.tenant), found.name.and_then(SessionName::new)),
             None => {
-                let record = format_16::decode_session(session, bytes).ok()?;
+                let record = earlier::decode_session(session, bytes).ok()?;
                 (record.tenant, record.stream.name)
             }
         };

@@ -9,11 +9,11 @@ use weir_solver::Update;
 use weir_solver::advanced::UpdateParts;
 
 use super::edits::{StoredAssignments, StoredEdits};
-use super::envelope::{Header, KIND_UPDATES, decode_record, encode_record, is_format_16};
+use super::envelope::{Header, KIND_UPDATES, decode_record, encode_record, has_earlier_format};
 use super::feeds::StoredCursor;
 use super::network_edits::StoredNetworkEdits;
 use super::report::StoredReport;
-use super::{RecordError, UpdateRecord, format_16};
+use super::{RecordError, UpdateRecord, earlier};
 use crate::feeds::FeedCursor;
 
 /// The contents of one record in a session's log.
@@ -85,8 +85,8 @@ pub fn updates_to_bytes(
 /// # Errors
 /// See [`RecordError`].
 pub fn updates_from_bytes(session: SessionId, bytes: &[u8]) -> Result<LoggedUpdates, RecordError> {
-    if is_format_16(bytes) {
-        return format_16::decode_updates(session, bytes);
+    if has_earlier_format(bytes) {
+        return earlier::decode_updates(session, bytes);
     }
     let (_, StoredUpdates { updates, cursors }) =
         decode_record(KIND_UPDATES, Some(session), bytes)?;
