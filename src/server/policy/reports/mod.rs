@@ -13,8 +13,10 @@ use std::time::Duration;
 
 use error::MAX_LISTED_ERRORS;
 pub use error::{CostError, ReportError, ReportedEntry};
+use report::MAX_SAVED_VALUE;
 pub use report::{Action, Author, CostReport, MAX_CLOCK_SKEW, MAX_REPORTED_VALUE};
 pub use volume::ReportVolume;
+use weir_solver::advanced::MAX_VALUE;
 use weir_solver::{Change, Update};
 
 use crate::cost_merge::{AgentValue, CostAggregation};
@@ -241,10 +243,15 @@ impl Reports {
             if row >= order || stored.is_empty() {
                 return None;
             }
+            let total: f64 = stored.iter().map(|&StoredValue(_, value, _)| value.abs()).sum();
+            if total > MAX_VALUE {
+                return None;
+            }
+
             let mut agents = BTreeSet::new();
             for &StoredValue(agent, value, confidence) in stored {
                 let is_in_range = usize::from(agent) < MAX_AGENTS
-                    && value.abs() <= MAX_REPORTED_VALUE
+                    && value.abs() <= MAX_SAVED_VALUE
                     && (0.0..=1.0).contains(&confidence);
                 if !is_in_range || !agents.insert(agent) {
                     return None;
@@ -384,6 +391,17 @@ mod tests {
     use crate::reports::membership::Interruptions;
 
     const LIMIT: usize = 64;
+
+    #[test]
+    fn saved_values_are_valid_up_to_the_limit_of_earlier_versions() {
+        for (agents, value, is_valid) in [(64, 1e98, true), (1, 2e98, false), (101, 1e98, false)] {
+            let mut reports = Reports::default();
+            for agent in 0..agents {
+                reports.record(&report(agent, vec![(0, value)]), SystemVersion(1));
+            }
+            assert_eq!(reports.is_valid(1, 64), is_valid, "{agents} values of {value}");
+        }
+    }
 
     fn report(agent: usize, costs: Vec<(u32, f64)>) -> CostReport {
         let author = Author::Agent(PublicKey(blake3::hash(&agent.to_le_bytes()).into()));

@@ -16,6 +16,8 @@ use crate::ids::PublicKey;
 /// aggregation cannot fail.
 pub const MAX_REPORTED_VALUE: f64 = 1e96;
 const _: () = assert!(MAX_AGENTS as f64 * MAX_REPORTED_VALUE < MAX_VALUE);
+/// Maximum magnitude of a value in a backup. Earlier versions accepted this much, from at most 64 agents.
+pub(super) const MAX_SAVED_VALUE: f64 = 1e98;
 /// Maximum time by which an agent's clock may be ahead. A report from the future would make all
 /// later reports look outdated.
 pub const MAX_CLOCK_SKEW: Duration = Duration::from_secs(300);
