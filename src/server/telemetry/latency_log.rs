@@ -97,9 +97,9 @@ impl LatencyLog {
     }
 
     fn find(&mut self, tag: &str) -> Option<(&mut LatencyHistograms, TimedOperation)> {
-        let (side, name) = tag.split_once('.')?;
-        let operation =
-            TimedOperation::ALL.into_iter().find(|operation| operation.as_str() == name)?;
+        // Earlier versions measured only inside the server, and named no side.
+        let (side, name) = tag.split_once('.').unwrap_or(("server", tag));
+        let operation = serde_json::from_value(name.into()).ok()?;
         match side {
             "client" => Some((&mut self.client, operation)),
             "server" => Some((&mut self.server, operation)),

@@ -146,17 +146,23 @@ pub struct Latency {
 
 /// An operation that has a latency target.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+// The aliases are the names in the recordings and histogram logs of earlier versions.
 #[serde(rename_all = "snake_case")]
 pub enum TimedOperation {
     /// From the arrival of a request for a stream or WebSocket to the start of the response.
+    #[serde(alias = "stream_open")]
     InitialConnection,
     /// One iteration of a solver.
+    #[serde(alias = "iteration")]
     IterationUpdate,
     /// From the arrival of an update at its session to a settled solution that includes it.
+    #[serde(alias = "update_settle")]
     CostPropagation,
     /// One verification of a solution.
+    #[serde(alias = "verification")]
     VerificationProbe,
     /// From proposing a solution to the validators until a quorum has signed it.
+    #[serde(alias = "consensus")]
     SwarmConsensus,
 }
 
