@@ -24,7 +24,7 @@ fn command(home: &TempDir, arguments: &[&str]) -> Command {
     if !arguments.contains(&"--port") {
         command.args(["--port", "0"]);
     }
-    command.env("XDG_STATE_HOME", home.path());
+    command.env("XDG_STATE_HOME", home.path()).current_dir(home);
     command
 }
 
@@ -42,6 +42,26 @@ fn start(home: &TempDir, arguments: &[&str]) -> (Process, String) {
         stdout.push('\n');
     }
     (Process::from_child(child), stdout)
+}
+
+#[test]
+fn validators_keep_the_names_in_their_list() {
+    // Earlier versions numbered them from 1.
+    let home = TempDir::new().unwrap();
+    let (mut cluster, _) = start(&home, &["--validators"]);
+    cluster.signal(Signal::INT);
+    cluster.wait().unwrap();
+    let list = home.path().join("validators.json");
+    let renamed = fs::read_to_string(&list).unwrap().replace("node-0", "node-4");
+    fs::write(&list, &renamed).unwrap();
+    let key = |name: &str| home.path().join(format!("validators/{name}.key"));
+    fs::rename(key("node-0"), key("node-4")).unwrap();
+
+    let (mut cluster, stdout) = start(&home, &["--validators"]);
+    assert!(stdout.contains("  node-4 ") && !stdout.contains("node-0"), "{stdout}");
+    assert_eq!(fs::read_to_string(&list).unwrap(), renamed);
+    cluster.signal(Signal::INT);
+    assert_eq!(cluster.wait().unwrap().code(), Some(0));
 }
 
 #[test]

@@ -70,6 +70,7 @@ struct Cluster {
 
 /// What the printed instructions say of a running node.
 struct StartedNode {
+    name: String,
     pid: u32,
     url: String,
 }
@@ -86,12 +87,15 @@ async fn start_and_supervise(arguments: &ClusterArguments) -> Result<(), ExitCod
         ExitCode::from(2)
     };
     secret_url::check("--store", "WEIR_STORE", arguments.store.as_deref()).map_err(report)?;
-    let keys = arguments.validators.then(|| ensure_validators(arguments.nodes));
-    let keys = keys.transpose().map_err(report)?.unwrap_or_default();
+    let names = if arguments.validators {
+        ensure_validators(arguments.nodes).map_err(report)?
+    } else {
+        (0..arguments.nodes).map(node_name).collect()
+    };
     let (store, redis) = open_store(arguments).await.map_err(report)?;
 
     let mut cluster = Cluster { nodes: vec![], redis };
-    let nodes = cluster.start_nodes(arguments, &store, &keys).map_err(report)?;
+    let nodes = cluster.start_nodes(arguments, &store, names).map_err(report)?;
     // Install the handlers before printing the instructions, so that no signal is missed.
     let mut signals = StopSignals::install()?;
     print_nodes(&nodes);
@@ -137,25 +141,25 @@ async fn open_store(
 }
 
 impl Cluster {
-    /// Starts the nodes one after another. `keys` is empty unless they are validators.
+    /// Starts the nodes one after another.
     fn start_nodes(
         &mut self,
         arguments: &ClusterArguments,
         store: &SharedStore,
-        keys: &[PathBuf],
+        names: Vec<String>,
     ) -> Result<Vec<StartedNode>, String> {
         let weir = std::env::current_exe().map_err(|error| error.to_string())?;
         let mut started = vec![];
-        for number in 0..arguments.nodes {
+        for (number, name) in (0..).zip(names) {
             let port = match arguments.port {
                 0 => 0,
                 first => first
                     .checked_add(number)
                     .ok_or("the node ports would exceed 65535; choose a lower --port")?,
             };
-            let key = keys.get(usize::from(number));
-            let (process, url) = start_node(&weir, number, port, store, arguments.lease, key)?;
-            started.push(StartedNode { pid: process.id(), url });
+            let key = arguments.validators.then(|| key_path(&name));
+            let (process, url) = start_node(&weir, &name, port, store, arguments.lease, key)?;
+            started.push(StartedNode { name, pid: process.id(), url });
             self.nodes.push(process);
         }
         Ok(started)
@@ -187,42 +191,47 @@ fn node_name(number: u16) -> String {
     format!("node-{number}")
 }
 
-/// Creates the validator list and signing keys if there is no list yet, and returns the key paths.
+fn key_path(validator: &str) -> PathBuf {
+    Path::new(KEY_DIR).join(format!("{validator}.key"))
+}
+
+/// Creates the validator list and signing keys if there is no list yet, and returns the listed names.
 ///
 /// An existing list is never replaced, because certificates may depend on it.
-fn ensure_validators(nodes: u16) -> Result<Vec<PathBuf>, String> {
+fn ensure_validators(nodes: u16) -> Result<Vec<String>, String> {
     let list_path = Path::new(VALIDATORS_FILE);
-    let dir = Path::new(KEY_DIR);
-    let keys: Vec<_> =
-        (0..nodes).map(|number| dir.join(format!("{}.key", node_name(number)))).collect();
-    let validators =
-        || keys.iter().map(|key| load_or_create_validator(key)).collect::<Result<Vec<_>, _>>();
+    let load = |names: &[String]| -> Result<Vec<_>, String> {
+        names.iter().map(|name| load_or_create_validator(&key_path(name))).collect()
+    };
 
     if !list_path.exists() {
-        std::fs::create_dir_all(dir).map_err(io_error_at(dir))?;
-        write_validators(list_path, validators()?)?;
+        std::fs::create_dir_all(KEY_DIR).map_err(io_error_at(Path::new(KEY_DIR)))?;
+        write_validators(list_path, load(&Vec::from_iter((0..nodes).map(node_name)))?)?;
     }
 
     let listed = read_validators(list_path)?;
-    if !keys.iter().all(|key| key.exists()) || listed.all() != validators()? {
+    let names = Vec::from_iter(listed.all().iter().map(|validator| validator.name.clone()));
+    let has_keys =
+        names.len() == usize::from(nodes) && names.iter().all(|name| key_path(name).exists());
+    if !has_keys || listed.all() != load(&names)? {
         return Err(format!(
             "{VALIDATORS_FILE} does not match this cluster (validators listed: {}; --nodes: \
              {nodes}): it must list exactly one validator per node, each matching its key in \
              {KEY_DIR}/; move the file away, or run in another directory",
-            listed.all().len()
+            names.len()
         ));
     }
-    Ok(keys)
+    Ok(names)
 }
 
 /// Starts one node, and returns its process and its URL once it is listening.
 fn start_node(
     weir: &PathBuf,
-    number: u16,
+    name: &str,
     port: u16,
     store: &SharedStore,
     lease: Duration,
-    key: Option<&PathBuf>,
+    key: Option<PathBuf>,
 ) -> Result<(ChildProcess, String), String> {
     let mut command = Command::new(weir);
     command.args([
@@ -241,10 +250,9 @@ fn start_node(
         command.arg("--recovery-dir").arg(folder);
     }
     command.env_remove("WEIR_DURABILITY_INTERVAL");
-    let name = node_name(number);
     match key {
         Some(key) => command.args(["--validators", VALIDATORS_FILE, "--key"]).arg(key),
-        None => command.args(["--node-name", &name]),
+        None => command.args(["--node-name", name]),
     };
     // The nodes share this terminal with the instructions.
     if std::env::var_os("WEIR_LOG_LEVEL").is_none() {
@@ -252,7 +260,7 @@ fn start_node(
     }
 
     command.stdin(Stdio::null()).stdout(Stdio::piped());
-    let mut node = ChildProcess::spawn(&name, &mut command).map_err(|error| {
+    let mut node = ChildProcess::spawn(name, &mut command).map_err(|error| {
         format!("cannot start a node: {error}; check that the weir executable can be run")
     })?;
 
@@ -270,8 +278,8 @@ fn start_node(
 
 fn print_nodes(nodes: &[StartedNode]) {
     outln!("Started a cluster on a shared Redis store (nodes: {}):\n", nodes.len());
-    for (number, StartedNode { pid, url }) in (0..).zip(nodes) {
-        outln!("  {}   {url}   process {pid}", node_name(number));
+    for StartedNode { name, pid, url } in nodes {
+        outln!("  {name}   {url}   process {pid}");
     }
     if let Some(StartedNode { url, .. }) = nodes.last() {
         outln!("\nOpen {url}/status in a browser to watch the nodes and their sessions.");
@@ -293,7 +301,7 @@ fn print_certificate_example(nodes: &[StartedNode]) {
 }
 
 fn print_failover_example(nodes: &[StartedNode]) {
-    let [StartedNode { pid, url: first }, others @ ..] = nodes else { return };
+    let [StartedNode { pid, url: first, .. }, others @ ..] = nodes else { return };
     outln!(
         "\nTo try failover, open a live session on the first node, kill that node, and query the others:\n\n  \
          SESSION=$(curl -s '{first}/api/v1/sessions?live=true' -H 'accept: text/plain' \\\n       \
