@@ -22,8 +22,12 @@ pub(crate) enum Saved {
     Backup,
 }
 
-pub(crate) fn format_16(file: &str) -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/it/cases/stores/format-16").join(file)
+/// The formats of which a store is saved.
+pub(crate) const FORMATS: [u8; 2] = [12, 16];
+
+pub(crate) fn saved_file(format: u8, file: &str) -> PathBuf {
+    let stores = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/it/cases/stores");
+    stores.join(format!("format-{format}")).join(file)
 }
 
 pub(crate) fn copy_folder(from: &Path, to: &Path) {
@@ -39,8 +43,8 @@ pub(crate) fn copy_folder(from: &Path, to: &Path) {
 }
 
 /// Asserts that the server has every session as it was saved. This changes none of them.
-pub(crate) fn assert_has_contents(server: SocketAddr, saved: Saved) {
-    let expected = expected(saved);
+pub(crate) fn assert_has_contents(server: SocketAddr, format: u8, saved: Saved) {
+    let expected = expected(format, saved);
     let contents = &expected["contents"];
 
     for (kind, id) in expected["ids"].as_object().unwrap() {
@@ -134,9 +138,9 @@ fn creations() -> [Value; 4] {
     [named, network, agents, follower]
 }
 
-fn expected(saved: Saved) -> Value {
+fn expected(format: u8, saved: Saved) -> Value {
     let mut all: Value =
-        serde_json::from_slice(&fs::read(format_16("expected.json")).unwrap()).unwrap();
+        serde_json::from_slice(&fs::read(saved_file(format, "expected.json")).unwrap()).unwrap();
     let key = match saved {
         Saved::Folder => "folder",
         Saved::Redis => "redis",

@@ -2,25 +2,32 @@
 //! refused and left as it is. `links/` covers the messages between nodes.
 
 use std::fs;
+use std::net::SocketAddr;
 use std::process::Command;
 
+use serde_json::json;
 use weir_policy::ids::SessionId;
 use weir_store::layout::{FOLDER_LAYOUTS, REDIS_LAYOUTS};
 
-use crate::http::swarm::node::{LONG_LEASE, Node};
+use crate::http::swarm::node::{LONG_LEASE, Node, reserve_port};
 use crate::support::http::client::{get, post_json, request};
+use crate::support::http::monitoring::{log_lines, next};
 use crate::support::http::names::{create, delete, list_names, persistent};
-use crate::support::http::process::STATE_HOME;
+use crate::support::http::process::{Process, STATE_HOME};
 use crate::support::http::saved_stores::{
-    NAMES, Saved, assert_continues, assert_has_contents, format_16,
+    FORMATS, NAMES, Saved, assert_continues, assert_has_contents, saved_file,
 };
 use crate::support::http::upgrades::{assert_names_both_formats, future_record};
 use crate::support::redis::Redis;
 
 #[test]
-fn redis_of_format_16_opens_whole() {
+fn saved_redis_of_each_format_opens_whole() {
+    FORMATS.into_iter().for_each(check_saved_redis);
+}
+
+fn check_saved_redis(format: u8) {
     let folder = tempfile::tempdir().unwrap();
-    fs::copy(format_16("dump.rdb"), folder.path().join("dump.rdb")).unwrap();
+    fs::copy(saved_file(format, "dump.rdb"), folder.path().join("dump.rdb")).unwrap();
     // A Redis that starts with a log ignores the dump.
     let settings = ["--dir", folder.path().to_str().unwrap(), "--appendonly", "no"];
     let redis = Redis::with_settings(settings.map(String::from).to_vec());
@@ -29,9 +36,9 @@ fn redis_of_format_16_opens_whole() {
     let node = Node::start(&redis, "");
     let listed = list_names(node.address, 10);
     assert!(NAMES.iter().all(|name| listed.contains(&name.to_string())), "{listed:?}");
-    assert_has_contents(node.address, Saved::Redis);
+    assert_has_contents(node.address, format, Saved::Redis);
     assert_continues(node.address);
-    assert_ne!(redis.command(&["GET", "weir:format"]).trim(), "16");
+    assert_ne!(redis.command(&["GET", "weir:format"]).trim(), format.to_string());
 
     // A saved name is taken until its session is deleted.
     let create_another = || create(node.address, "named", 1, persistent()).status;
@@ -41,11 +48,43 @@ fn redis_of_format_16_opens_whole() {
     );
 }
 
+/// Stores a lease of format 12 for `address`, which does not expire.
+fn add_earlier_lease(redis: &Redis, address: SocketAddr) {
+    let key = [0; 32];
+    let details = json!({
+        "run": 1, "host": "old", "sessions": 0, "lease_ms": 3000, "is_encrypted": false, "key": key
+    });
+    let lease = format!("{} 00 {details}", 1_u64 << 50);
+    redis.command(&["HSET", "weir:{nodes}", &address.to_string(), &lease]);
+}
+
+#[test]
+fn upgrade_waits_for_the_lease_of_an_earlier_node_that_does_not_respond() {
+    let redis = Redis::start();
+    let port = reserve_port();
+    let silent = port.local_addr().unwrap().as_socket().unwrap();
+    redis.command(&["SET", "weir:format", "12"]);
+    add_earlier_lease(&redis, silent);
+
+    let flags = ["--store", &redis.address(), "--log-format", "json"];
+    let own_port = reserve_port();
+    let address = own_port.local_addr().unwrap().as_socket().unwrap();
+    let mut node = Process::start_without_waiting(address, &flags);
+    let mut log = log_lines(&mut node);
+    next(&mut log, "waiting_for_store", &[]);
+    assert_eq!(redis.command(&["GET", "weir:format"]).trim(), "12");
+
+    redis.command(&["HDEL", "weir:{nodes}", &silent.to_string()]);
+    next(&mut log, "store", &[]);
+    assert_eq!(redis.command(&["GET", "weir:format"]).trim(), REDIS_LAYOUTS.current().to_string());
+}
+
 #[test]
 fn store_is_not_upgraded_while_a_node_of_the_earlier_version_runs() {
     let redis = Redis::start();
-    let _earlier = Node::start(&redis, LONG_LEASE);
+    let earlier = Process::start(&["--store", "none"]);
     redis.command(&["SET", "weir:format", "16"]);
+    add_earlier_lease(&redis, earlier.address);
 
     let arguments = ["serve", "--port", "0", "--parent", "0", "--store", &redis.address()];
     let output = Command::new(env!("CARGO_BIN_EXE_weir"))

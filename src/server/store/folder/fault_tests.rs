@@ -26,24 +26,24 @@ const SECTOR_BYTES: usize = 512;
 const NO_TAKEOVER: bool = false;
 
 /// The contents of each file of a folder.
-type Image = BTreeMap<String, Vec<u8>>;
+pub(super) type Image = BTreeMap<String, Vec<u8>>;
 
 /// The records of one session.
 #[derive(Debug, Clone, PartialEq)]
-struct Records {
-    epoch: u64,
+pub(super) struct Records {
+    pub epoch: u64,
     /// The checkpoint, and then the updates.
-    records: Vec<Vec<u8>>,
+    pub records: Vec<Vec<u8>>,
 }
 
-type Model = BTreeMap<SessionId, Records>;
+pub(super) type Model = BTreeMap<SessionId, Records>;
 
-fn id(number: u128) -> SessionId {
+pub(super) fn id(number: u128) -> SessionId {
     SessionId::from_random_bits(number)
 }
 
 /// Returns a record that spans several sectors, and differs from all others.
-fn record(session: SessionId, number: u64) -> Vec<u8> {
+pub(super) fn record(session: SessionId, number: u64) -> Vec<u8> {
     format!("<{session} {number:05}>").repeat(16).into_bytes()
 }
 
@@ -87,7 +87,7 @@ fn compact(storage: &mut FolderStorage) -> io::Result<()> {
     sessions.wait_for_compaction()
 }
 
-fn contents(storage: &mut FolderStorage) -> Model {
+pub(super) fn contents(storage: &mut FolderStorage) -> Model {
     let mut model = Model::new();
     for session in storage.sessions().unwrap() {
         let StoredSession { epoch, checkpoint, updates, .. } =
@@ -97,11 +97,11 @@ fn contents(storage: &mut FolderStorage) -> Model {
     model
 }
 
-fn is_reported_as_damaged(records: &Records) -> bool {
+pub(super) fn is_reported_as_damaged(records: &Records) -> bool {
     records.records.iter().any(Vec::is_empty)
 }
 
-fn observed(
+pub(super) fn observed(
     folder: &Path,
     observer: impl Fn(Step) -> io::Result<()> + Send + Sync + 'static,
 ) -> FolderStorage {
@@ -110,7 +110,7 @@ fn observed(
     FolderStorage::closed(disk)
 }
 
-fn image_of(folder: &Path) -> Image {
+pub(super) fn image_of(folder: &Path) -> Image {
     let names = Disk::new(folder.to_owned()).names().unwrap();
     names.into_iter().map(|name| (name.clone(), fs::read(folder.join(name)).unwrap())).collect()
 }
@@ -120,7 +120,7 @@ fn scratch_folder() -> TempDir {
     tempfile::tempdir_in("/dev/shm").or_else(|_| tempfile::tempdir()).unwrap()
 }
 
-fn folder_with(image: &Image) -> TempDir {
+pub(super) fn folder_with(image: &Image) -> TempDir {
     let folder = scratch_folder();
     for (name, contents) in image {
         fs::write(folder.path().join(name), contents).unwrap();
@@ -215,7 +215,7 @@ fn assert_is_among(found: &Model, allowed: &[Model], context: &str) {
 }
 
 /// What a disk has made durable, and the folders that a crash before each step could have left.
-struct CrashRecorder {
+pub(super) struct CrashRecorder {
     folder: PathBuf,
     /// The inode of each name at the last sync of the folder.
     synced_names: BTreeMap<String, u64>,
@@ -223,11 +223,11 @@ struct CrashRecorder {
     /// Every file stays open, so that it can be read after its removal and its inode is not reused.
     files: BTreeMap<u64, File>,
     rng: ChaCha8Rng,
-    images: Vec<Image>,
+    pub images: Vec<Image>,
 }
 
 impl CrashRecorder {
-    fn new(folder: &Path) -> Self {
+    pub(super) fn new(folder: &Path) -> Self {
         Self {
             folder: folder.to_owned(),
             synced_names: BTreeMap::new(),
@@ -238,7 +238,7 @@ impl CrashRecorder {
         }
     }
 
-    fn observe(&mut self, step: Step) {
+    pub(super) fn observe(&mut self, step: Step) {
         self.crash();
         match step {
             Step::Change => {}
@@ -304,7 +304,7 @@ fn read_all(file: &File) -> Vec<u8> {
 }
 
 /// Opens `image`, checks its sessions, and checks that they take further writes and a compaction.
-fn check_recovery(image: &Image, allowed: &[Model], context: &str) {
+pub(super) fn check_recovery(image: &Image, allowed: &[Model], context: &str) {
     let folder = folder_with(image);
     let mut storage = FolderStorage::open(folder.path()).unwrap();
     let mut model = contents(&mut storage);

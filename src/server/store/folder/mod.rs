@@ -15,12 +15,15 @@ mod epoch_floor;
 #[cfg(test)]
 mod fault_tests;
 mod journal;
+mod layout_12;
 mod manifest;
 mod recovery;
 mod removal;
 mod reserved_file;
 mod session_files;
 mod sessions;
+#[cfg(test)]
+mod upgrade_tests;
 
 use std::fs::{DirBuilder, File, TryLockError};
 use std::io::ErrorKind;
@@ -130,7 +133,10 @@ impl FolderStorage {
             .create(folder)
             .and_then(|()| self.disk.sync_parent())
             .map_err(StorageError::new)?;
-        let needs_mark = self.has_format_file && self.layout()? != Some(FOLDER_LAYOUTS.current());
+        // A folder that is refused must stay as it is, without a lock file.
+        if self.has_format_file {
+            self.layout()?;
+        }
 
         let file = self.disk.open_or_create(LOCK).map_err(StorageError::new)?;
         file.try_lock().map_err(|error| match error {
@@ -141,11 +147,21 @@ impl FolderStorage {
         })?;
         let lock = LockedFile(file);
 
-        if needs_mark {
-            let version = format!("{}\n", FOLDER_LAYOUTS.current());
-            self.disk.replace(FORMAT, version.as_bytes()).map_err(StorageError::new)?;
+        if self.has_format_file {
+            self.upgrade()?;
         }
         Ok(lock)
+    }
+
+    /// Brings the locked folder to the current layout. Replacing its mark is the step that commits that.
+    fn upgrade(&self) -> Result<(), StorageError> {
+        match self.layout()? {
+            Some(layout) if layout == FOLDER_LAYOUTS.current() => return Ok(()),
+            Some(layout_12::LAYOUT) => layout_12::copy_into_journals(&self.disk)?,
+            Some(_) | None => {}
+        }
+        let mark = format!("{}\n", FOLDER_LAYOUTS.current());
+        self.disk.replace(FORMAT, mark.as_bytes()).map_err(StorageError::new)
     }
 
     /// Returns the layout of the folder, or `None` if it is new. Fails for one that cannot be opened.

@@ -136,7 +136,8 @@ impl RedisStorage {
         if stored.is_takeover {
             let _ = self.connection.query(&unregister(former_address, session));
             let former_node = former_address.and_then(|address| nodes.leases.get(&address));
-            stored.previous_owner = former_node.map(|node| node.lease.name.clone());
+            let name = former_node.map(|node| node.lease.name.clone());
+            stored.previous_owner = name.filter(|name| !name.is_empty());
         }
         Ok(Some(stored))
     }

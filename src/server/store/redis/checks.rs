@@ -31,17 +31,31 @@ pub(super) fn check_store_format(connection: &mut RedisConnection) -> Result<(),
         return Ok(());
     }
 
-    let nodes = Nodes::parse(connection.query(&Nodes::read_command()))?;
-    let is_running =
-        |address: &&SocketAddr| nodes.valid(**address).is_some() && is_reachable(**address);
-    if let Some(address) = nodes.leases.keys().find(is_running) {
-        return Err(StorageError::new(format!(
-            "the node at {address} runs an earlier version of weir, with store format {mark}; stop \
-             all nodes of that version first"
-        )));
-    }
+    check_no_earlier_node(connection)?;
     let mark: String = parse_reply(connection.query(&mark_command(&mark))?)?;
     REDIS_LAYOUTS.check(&mark).map(drop)
+}
+
+/// Fails while a node of layout 12 or 16 holds a lease.
+///
+/// # Errors
+/// [`StorageError::Partitioned`] if that node does not respond, because its lease may be about to expire.
+pub(super) fn check_no_earlier_node(connection: &mut RedisConnection) -> Result<(), StorageError> {
+    let nodes = Nodes::parse(connection.query(&Nodes::read_command()))?;
+    let is_earlier = |address: &&SocketAddr| {
+        nodes.valid(**address).is_some_and(|node| node.lease.layout.is_none())
+    };
+    let Some(&address) = nodes.leases.keys().find(is_earlier) else { return Ok(()) };
+
+    let reason = format!(
+        "the node at {address} holds a lease, and runs an earlier version of weir; stop all nodes \
+         of that version first"
+    );
+    if is_reachable(address) {
+        Err(StorageError::new(reason))
+    } else {
+        Err(StorageError::Partitioned(reason))
+    }
 }
 
 fn mark_command(replaced: &str) -> Cmd {

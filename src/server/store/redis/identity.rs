@@ -9,6 +9,7 @@ use weir_policy::claim::ProcessId;
 use weir_policy::ids::PublicKey;
 
 use super::url::RedisUrl;
+use crate::layout::REDIS_LAYOUTS;
 use crate::{NodeAddress, Peer};
 
 /// What a node publishes about itself in Redis so that other nodes can find it: its address, host
@@ -35,7 +36,11 @@ pub struct NodeIdentity {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Lease {
     pub run: u64,
+    /// Empty in layout 12.
+    #[serde(default)]
     pub name: String,
+    /// The layout that the node writes. Layouts 12 and 16 do not state it.
+    pub layout: Option<u8>,
     pub host: String,
     pub sessions: usize,
     pub lease_ms: u64,
@@ -81,6 +86,7 @@ impl NodeIdentity {
         Lease {
             run: self.run,
             name: self.name.clone(),
+            layout: Some(REDIS_LAYOUTS.current()),
             host: self.host.clone(),
             sessions,
             lease_ms: self.lease.as_millis() as u64,

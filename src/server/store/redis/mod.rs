@@ -48,7 +48,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use ::redis::Cmd;
-use checks::{check_address_unused, check_format_known, check_store_format};
+use checks::{check_address_unused, check_format_known, check_no_earlier_node, check_store_format};
 use connection::RedisConnection;
 pub use copies::check_folder as check_recovery_folder;
 use feeds::RedisFeeds;
@@ -140,6 +140,7 @@ impl RedisStorage {
     pub fn check_available(url: &str) -> Result<(), StorageError> {
         let mut connection = RedisConnection::open(RedisUrl::parse(url)?)?;
         require_safe_settings(&mut connection)?;
+        check_no_earlier_node(&mut connection)?;
         connection.write(&Nodes::read_command()).map(drop)
     }
 

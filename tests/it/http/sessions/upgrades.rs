@@ -13,35 +13,51 @@ use weir_store::{SessionLog, StorageWrite};
 
 use crate::support::http::process::Process;
 use crate::support::http::saved_stores::{
-    Saved, assert_continues, assert_has_contents, copy_folder, format_16,
+    FORMATS, Saved, assert_continues, assert_has_contents, copy_folder, saved_file,
 };
 use crate::support::http::upgrades::{assert_names_both_formats, future_record};
 
 #[test]
-fn folder_of_format_16_opens_whole() {
-    let folder = tempfile::tempdir().unwrap();
-    copy_folder(&format_16("folder"), folder.path());
-    let start = || Process::start(&["--store", folder.path().to_str().unwrap()]);
+fn saved_folder_of_each_format_opens_whole() {
+    for format in FORMATS {
+        let folder = tempfile::tempdir().unwrap();
+        copy_folder(&saved_file(format, "folder"), folder.path());
+        let start = || Process::start(&["--store", folder.path().to_str().unwrap()]);
 
-    let mut server = start();
-    assert_has_contents(server.address, Saved::Folder);
-    // The version that wrote it must refuse it from now on.
-    assert_ne!(fs::read_to_string(folder.path().join("format")).unwrap().trim(), "16");
+        let mut server = start();
+        assert_has_contents(server.address, format, Saved::Folder);
+        // The version that wrote it must refuse it from now on.
+        let mark = fs::read_to_string(folder.path().join("format")).unwrap();
+        assert_ne!(mark.trim(), format.to_string());
 
-    server.kill();
-    let server = start();
-    assert_has_contents(server.address, Saved::Folder);
-    assert_continues(server.address);
+        server.kill();
+        let server = start();
+        assert_has_contents(server.address, format, Saved::Folder);
+        assert_continues(server.address);
+    }
 }
 
 #[test]
-fn backup_from_format_16_restores_whole() {
-    let folder = tempfile::tempdir().unwrap();
-    let backup = format_16("backup.weir");
-    let [folder_path, backup] = [folder.path(), &backup].map(|path| path.to_str().unwrap());
-    let server = Process::start(&["--store", folder_path, "--restore", backup]);
-    assert_has_contents(server.address, Saved::Backup);
-    assert_continues(server.address);
+fn saved_backup_of_each_format_restores_whole() {
+    for format in FORMATS {
+        let folder = tempfile::tempdir().unwrap();
+        let backup = saved_file(format, "backup.weir");
+        let [folder_path, backup] = [folder.path(), &backup].map(|path| path.to_str().unwrap());
+        let server = Process::start(&["--store", folder_path, "--restore", backup]);
+        assert_has_contents(server.address, format, Saved::Backup);
+        assert_continues(server.address);
+    }
+}
+
+#[test]
+fn folder_of_an_unreleased_format_is_refused_and_left_alone() {
+    for mark in ["11", "15", "200", "notes"] {
+        let folder = tempfile::tempdir().unwrap();
+        fs::write(folder.path().join("format"), mark).unwrap();
+        assert!(FolderStorage::open(folder.path()).is_err());
+        assert_eq!(fs::read_dir(&folder).unwrap().count(), 1);
+        assert_eq!(fs::read_to_string(folder.path().join("format")).unwrap(), mark);
+    }
 }
 
 #[test]

@@ -13,7 +13,7 @@ use crate::support::http::feeds::{
     system_with_feeds,
 };
 use crate::support::http::process::Process;
-use crate::support::http::saved_stores::{copy_folder, format_16};
+use crate::support::http::saved_stores::{copy_folder, saved_file};
 use crate::support::http::server::TestServer;
 use crate::support::http::systems::IDENTITY;
 use crate::support::http::websocket::client::Socket;
@@ -156,7 +156,7 @@ fn follower_that_cannot_be_restored_holds_its_feed_until_it_is_deleted() {
 #[test]
 fn follower_from_format_16_holds_its_feed_without_being_restored() {
     let dir = tempfile::tempdir().unwrap();
-    copy_folder(&format_16("folder"), dir.path());
+    copy_folder(&saved_file(16, "folder"), dir.path());
     let start_full = || start_in(dir.path(), &["--max-sessions", "0"]);
     let accepted = publish_until_held_by(start_full().address, "follower");
     assert_eq!(publish_until_held_by(start_full().address, "follower"), 0);

@@ -16,7 +16,7 @@ use crate::support::http::feeds::{
     system_with_feeds,
 };
 use crate::support::http::monitoring::Scrape;
-use crate::support::http::saved_stores::format_16;
+use crate::support::http::saved_stores::saved_file;
 use crate::support::http::systems::IDENTITY;
 use crate::support::redis::Redis;
 use crate::support::wait::eventually;
@@ -199,7 +199,7 @@ fn follower_of_a_stopped_node_holds_its_feed_until_it_is_deleted() {
 #[test]
 fn follower_from_format_16_holds_its_feed_without_being_restored() {
     let folder = tempfile::tempdir().unwrap();
-    std::fs::copy(format_16("dump.rdb"), folder.path().join("dump.rdb")).unwrap();
+    std::fs::copy(saved_file(16, "dump.rdb"), folder.path().join("dump.rdb")).unwrap();
     // A Redis that starts with a log ignores the dump.
     let settings = ["--dir", folder.path().to_str().unwrap(), "--appendonly", "no"];
     let redis = Redis::with_settings(settings.map(String::from).to_vec());

@@ -122,9 +122,9 @@ pub(super) fn intact_identity(session: SessionId, record: &[u8]) -> Option<Ident
     (found.checksum == expected.checksum).then_some(found)
 }
 
-/// Returns whether a record claims to have the previous format.
+/// Returns whether a record claims to have a format that `earlier` reads.
 pub(super) fn has_earlier_format(record: &[u8]) -> bool {
-    record.get(VERSION_OFFSET) == Some(&earlier::VERSION)
+    record.get(VERSION_OFFSET).is_some_and(|format| earlier::FORMATS.contains(format))
 }
 
 /// Checks the digest, the format and the kind of a record, and returns what follows them.

@@ -120,7 +120,7 @@ impl SessionRecord {
     }
 
     /// Returns the tenant and the name, or else the internal ID, in a record that may be damaged or
-    /// need an unknown feature. Returns `None` rather than a damaged name. O(1), except in format 16,
+    /// need an unknown feature. Returns `None` rather than a damaged name. O(1), except in an earlier format,
     /// where only the checksum of the whole record covers the name.
     pub fn peek_name(session: SessionId, bytes: &[u8]) -> Option<NameKey> {
         let (tenant, name) = match intact_identity(session, bytes) {

@@ -211,7 +211,7 @@ fn damaged_checkpoint_has_its_own_name_or_none() {
 
 #[test]
 fn other_format_versions_are_refused() {
-    for found in [earlier::VERSION - 1, RECORD_FORMAT + 1] {
+    for found in [11, 13, 15, RECORD_FORMAT + 1] {
         let mut record = samples::session().to_bytes();
         record[VERSION_OFFSET] = found;
         seal(&mut record);

@@ -25,6 +25,4 @@ end
 
 allow_writes_when_full()
 redis.call('HSET', state_key, 'epoch', epoch, 'owner', owner, 'sequence', 0, 'handovers', handovers)
--- Format 16 had this field.
-redis.call('HDEL', state_key, 'history')
 return APPLIED

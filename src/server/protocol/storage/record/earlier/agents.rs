@@ -1,4 +1,4 @@
-//! Agents and their reports in format 16.
+//! Agents and their reports in formats 12 and 16.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -6,17 +6,24 @@ use std::time::Duration;
 use serde::Deserialize;
 use serde_bytes::ByteArray;
 use weir_policy::ids::{PublicKey, SystemVersion};
-use weir_policy::reports::membership::{AgentState, Member};
+use weir_policy::reports::membership::{AgentState, Member, Membership};
 use weir_policy::reports::{
     Action, AgentSlot, Author, CostReport, LatestReport, Reports, StoredValue,
 };
 
+/// All that format 12 has of the agents.
 #[derive(Deserialize)]
-pub(super) struct OldReports {
-    /// For each row, the slot, the value and the confidence of each agent.
+pub(super) struct OldValues {
+    /// For each row, the slot, the value and the confidence of each agent. Format 12 has a slot as one
+    /// byte. It is below 64, so that is also its encoding as a `u16`.
     rows: BTreeMap<usize, Vec<(u16, f64, f64)>>,
     slots: BTreeMap<String, OldSlot>,
     latest: BTreeMap<String, OldLatestReport>,
+}
+
+#[derive(Deserialize)]
+pub(super) struct OldReports {
+    values: OldValues,
     members: BTreeMap<String, OldMember>,
     _active_members: usize,
 }
@@ -71,6 +78,18 @@ pub(super) struct OldReport {
 }
 
 #[derive(Deserialize)]
+pub(super) struct ReportOfFormat12 {
+    agent: String,
+    sent_at: Option<i64>,
+    confidence: f64,
+    withdraws: bool,
+    costs: Vec<(u32, f64)>,
+    labels: BTreeMap<usize, String>,
+    signature: Option<ByteArray<64>>,
+    author: OldAuthor,
+}
+
+#[derive(Deserialize)]
 enum OldAction {
     Report,
     Join,
@@ -91,24 +110,34 @@ enum OldAuthor {
     Session,
 }
 
-impl From<OldReports> for Reports {
-    fn from(old: OldReports) -> Self {
+impl OldValues {
+    /// Converts the values of format 12. Each agent that has any becomes an active member, last heard at
+    /// `last_activity`.
+    pub(super) fn with_implied_members(self, last_activity: i64) -> Reports {
+        let member = Member::new(AgentState::Active, last_activity);
+        let members = self.slots.keys().map(|name| (name.clone(), member)).collect();
+        self.with_members(members)
+    }
+
+    fn with_members(self, members: Membership) -> Reports {
         let value = |(slot, value, confidence)| StoredValue(slot, value, confidence);
-        let rows = old.rows.into_iter();
+        let rows = self.rows.into_iter();
         let rows = rows.map(|(row, values)| (row, values.into_iter().map(value).collect()));
-        let slots = old.slots.into_iter().map(|(name, OldSlot { index, key, values })| {
+        let slots = self.slots.into_iter().map(|(name, OldSlot { index, key, values })| {
             (name, AgentSlot { index, key: key.map(PublicKey), values })
         });
-        let latest = old.latest.into_iter().map(|(name, latest)| {
+        let latest = self.latest.into_iter().map(|(name, latest)| {
             let OldLatestReport { sent_at, digest, version } = latest;
             (name, LatestReport { sent_at, digest, version: SystemVersion(version) })
         });
-        Self {
-            rows: rows.collect(),
-            slots: slots.collect(),
-            latest: latest.collect(),
-            members: old.members.into_iter().map(|(name, member)| (name, member.into())).collect(),
-        }
+        Reports { rows: rows.collect(), slots: slots.collect(), latest: latest.collect(), members }
+    }
+}
+
+impl From<OldReports> for Reports {
+    fn from(old: OldReports) -> Self {
+        let members = old.members.into_iter().map(|(name, member)| (name, member.into()));
+        old.values.with_members(members.collect())
     }
 }
 
@@ -150,6 +179,26 @@ impl From<OldReport> for CostReport {
             network_latency: old.network_latency,
             signature: old.signature,
             received_at: old.received_at,
+            author: old.author.into(),
+        }
+    }
+}
+
+impl From<ReportOfFormat12> for CostReport {
+    fn from(old: ReportOfFormat12) -> Self {
+        Self {
+            agent: old.agent,
+            action: Action::Report,
+            sent_at: old.sent_at,
+            confidence: old.confidence,
+            withdraws: old.withdraws,
+            costs: old.costs,
+            labels: old.labels,
+            time_to_live: None,
+            network_latency: None,
+            signature: old.signature,
+            // This is not stored. It decides nothing, because no agent of format 12 has a time to live.
+            received_at: old.sent_at.unwrap_or_default(),
             author: old.author.into(),
         }
     }

@@ -1,4 +1,6 @@
-//! Reads the records of format 16. A session leaves that format with its next checkpoint.
+//! Reads the records of formats 12 and 16. A session leaves them with its next checkpoint.
+//!
+//! Format 12 differs only in that it lacks the membership of agents, and three options.
 //!
 //! Their payloads are encoded with postcard, which stores no names. The order of all fields and
 //! variants in this folder is therefore part of the format, and must never change.
@@ -17,12 +19,14 @@ use weir_policy::access::Tenant;
 use weir_policy::ids::{FeedPosition, FrameSequence, PublicKey, SessionId};
 use weir_policy::roster::Roster;
 
-use super::envelope::{KIND_CLOSE, KIND_FEED_BATCH, KIND_ROSTER, checked_payload};
+use super::envelope::{KIND_CLOSE, KIND_FEED_BATCH, KIND_ROSTER, VERSION_OFFSET, checked_payload};
 use super::feeds::parse_feed_name;
 use super::{FeedBatch, FeedEntry, RecordError};
 use crate::feeds::FeedCursor;
 
-pub(super) const VERSION: u8 = 16;
+const FORMAT_12: u8 = 12;
+const FORMAT_16: u8 = 16;
+pub(super) const FORMATS: [u8; 2] = [FORMAT_12, FORMAT_16];
 
 #[derive(Deserialize)]
 struct OldBatch<'a> {
@@ -96,11 +100,16 @@ fn decode_cursors(cursors: Vec<OldCursor>) -> Result<Vec<FeedCursor>, RecordErro
     cursors.into_iter().map(decode).collect()
 }
 
+fn is_format_12(record: &[u8]) -> bool {
+    record.get(VERSION_OFFSET) == Some(&FORMAT_12)
+}
+
 fn decode<'a, Payload: Deserialize<'a>>(
     kind: u8,
     record: &'a [u8],
 ) -> Result<Payload, RecordError> {
-    let decoded = postcard::take_from_bytes(checked_payload(VERSION, kind, record)?);
+    let format = if is_format_12(record) { FORMAT_12 } else { FORMAT_16 };
+    let decoded = postcard::take_from_bytes(checked_payload(format, kind, record)?);
     match decoded.map_err(RecordError::malformed)? {
         (payload, []) => Ok(payload),
         (_, rest) => Err(RecordError::Malformed(format!("trailing bytes: {}", rest.len()))),

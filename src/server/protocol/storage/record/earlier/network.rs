@@ -1,4 +1,4 @@
-//! Networks and their edits in format 16.
+//! Networks and their edits in formats 12 and 16.
 
 use serde::Deserialize;
 use weir_solver::advanced::{Coordinate, OutputEdit, StructureEdits};

@@ -1,4 +1,4 @@
-//! The record of a session in format 16.
+//! The record of a session in formats 12 and 16.
 
 use std::collections::BTreeMap;
 use std::num::NonZeroU64;
@@ -13,13 +13,14 @@ use weir_policy::idempotency::{
 };
 use weir_policy::ids::{SessionId, SessionName, SystemVersion};
 use weir_policy::publish_interval::UpdateEvery;
+use weir_policy::reports::Reports;
 use weir_solver::advanced::PartialXLimit;
 use weir_solver::advanced::RoundingErrors;
 use weir_solver::{Network, Options};
 
-use super::agents::OldReports;
+use super::agents::{OldReports, OldValues};
 use super::network::OldNetwork;
-use super::{OldCursor, check_session, decode, decode_cursors};
+use super::{OldCursor, check_session, decode, decode_cursors, is_format_12};
 use crate::storage::record::envelope::KIND_SESSION;
 use crate::storage::record::session::{parse_session_name, square_matrix};
 use crate::storage::record::values::parse_name;
@@ -28,13 +29,17 @@ use crate::stream::follow::Follow;
 use crate::stream::options::StreamOptions;
 use crate::values::timestamp::Timestamp;
 
+/// The verification interval of a session of format 12 that has not chosen one.
+const DEFAULT_INTERVAL_OF_FORMAT_12: u64 = 100;
+
+/// In format 16, [`OldAdditionalOptions`] follow this.
 #[derive(Deserialize)]
-struct OldSession {
+struct OldSession<Agents> {
     head: OldHead,
     stream: OldStreamOptions,
     checkpoint: OldCheckpoint,
+    agents: Agents,
     epochs: OldEpochs,
-    additional: OldAdditionalOptions,
 }
 
 #[derive(Deserialize)]
@@ -117,7 +122,6 @@ struct OldCheckpoint {
     network: Option<OldNetwork>,
     x: Vec<f64>,
     keys: OldKeys,
-    reports: OldReports,
 }
 
 #[derive(Deserialize)]
@@ -152,23 +156,50 @@ pub(crate) fn decode_session(
     session: SessionId,
     bytes: &[u8],
 ) -> Result<SessionRecord, RecordError> {
-    let OldSession { head, stream, checkpoint, epochs, additional } = decode(KIND_SESSION, bytes)?;
-    check_session(session, head.session)?;
-    let name = head.name.as_deref().map(parse_session_name).transpose()?;
-    let OldEpochs { survivors, oldest, current } = epochs;
-    let survivors = survivors.into_iter().map(SystemVersion).collect();
+    if !is_format_12(bytes) {
+        let (old, additional): (OldSession<OldReports>, _) = decode(KIND_SESSION, bytes)?;
+        return old.decode(session, &additional, RoundingErrors::untracked(), Reports::from);
+    }
 
-    Ok(SessionRecord {
-        session,
-        tenant: Tenant::new(&head.tenant),
-        opened_at: Timestamp { unix_microseconds: head.opened_at },
-        last_activity: Timestamp { unix_microseconds: head.last_activity },
-        is_attached: head.is_attached,
-        options: head.options.decode(&additional)?,
-        stream: stream.decode(name, &additional)?,
-        epochs: EpochHistory { survivors, oldest, current },
-        checkpoint: checkpoint.decode()?,
-    })
+    let old: OldSession<OldValues> = decode(KIND_SESSION, bytes)?;
+    let interval = old.stream.verification_interval.get();
+    let additional = OldAdditionalOptions {
+        agent_time_to_live: None,
+        consecutive_iterations: 1,
+        has_explicit_verification_interval: interval != DEFAULT_INTERVAL_OF_FORMAT_12,
+    };
+    let last_activity = old.head.last_activity;
+    let convert_agents = |values: OldValues| values.with_implied_members(last_activity);
+    // Format 12 set no entry to 0 by a threshold, so its log must not be replayed with that of format 16.
+    old.decode(session, &additional, RoundingErrors::default(), convert_agents)
+}
+
+impl<Agents> OldSession<Agents> {
+    fn decode(
+        self,
+        session: SessionId,
+        additional: &OldAdditionalOptions,
+        rounding: RoundingErrors,
+        convert_agents: impl FnOnce(Agents) -> Reports,
+    ) -> Result<SessionRecord, RecordError> {
+        let Self { head, stream, checkpoint, agents, epochs } = self;
+        check_session(session, head.session)?;
+        let name = head.name.as_deref().map(parse_session_name).transpose()?;
+        let OldEpochs { survivors, oldest, current } = epochs;
+        let survivors = survivors.into_iter().map(SystemVersion).collect();
+
+        Ok(SessionRecord {
+            session,
+            tenant: Tenant::new(&head.tenant),
+            opened_at: Timestamp { unix_microseconds: head.opened_at },
+            last_activity: Timestamp { unix_microseconds: head.last_activity },
+            is_attached: head.is_attached,
+            options: head.options.decode(additional)?,
+            stream: stream.decode(name, additional)?,
+            epochs: EpochHistory { survivors, oldest, current },
+            checkpoint: checkpoint.decode(rounding, convert_agents(agents))?,
+        })
+    }
 }
 
 impl OldOptions {
@@ -223,7 +254,7 @@ impl OldStreamOptions {
 }
 
 impl OldCheckpoint {
-    fn decode(self) -> Result<Checkpoint, RecordError> {
+    fn decode(self, rounding: RoundingErrors, reports: Reports) -> Result<Checkpoint, RecordError> {
         let order = self.b.len();
         if self.x.len() != order {
             return Err(RecordError::malformed("`x` and `b` differ in length"));
@@ -233,11 +264,11 @@ impl OldCheckpoint {
             matrix: square_matrix(order, self.pointers, self.indices, self.values)?,
             b: self.b,
             network: network.transpose().map_err(RecordError::malformed)?,
-            rounding: RoundingErrors::untracked(),
+            rounding,
             x: self.x,
             version: SystemVersion(self.version),
             accepted: self.keys.into(),
-            reports: self.reports.into(),
+            reports,
         })
     }
 }

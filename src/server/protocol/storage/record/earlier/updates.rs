@@ -1,16 +1,18 @@
-//! The updates of sessions and feeds in format 16.
+//! The updates of sessions and feeds in formats 12 and 16.
 
 use std::borrow::Cow;
 use std::sync::Arc;
 
 use serde::Deserialize;
+use serde::de::DeserializeOwned;
 use weir_policy::ids::{SessionId, SystemVersion, UpdateKey, UpdateSource};
+use weir_policy::reports::CostReport;
 use weir_solver::advanced::{BIndex, Edit, EntryIndex, UpdateParts};
 use weir_solver::{Assignments, Change};
 
-use super::agents::OldReport;
+use super::agents::{OldReport, ReportOfFormat12};
 use super::network::OldNetworkEdits;
-use super::{check_session, convert_all, decode, decode_cursors};
+use super::{check_session, convert_all, decode, decode_cursors, is_format_12};
 use crate::storage::record::envelope::{KIND_FEED_UPDATE, KIND_OFFSET, KIND_UPDATES};
 use crate::storage::record::{LoggedUpdates, RecordError, UpdateRecord};
 
@@ -18,14 +20,14 @@ use crate::storage::record::{LoggedUpdates, RecordError, UpdateRecord};
 const KIND_WITH_CURSORS: u8 = b'p';
 
 #[derive(Deserialize)]
-struct OldUpdate {
+struct OldUpdate<Report> {
     version: u64,
     source: Option<OldSource>,
     b: Vec<OldEdit<usize>>,
     entries: Vec<OldEdit<(usize, usize)>>,
     network: Option<OldNetworkEdits>,
     assignments: Option<OldAssignments>,
-    report: Option<OldReport>,
+    report: Option<Report>,
 }
 
 #[derive(Deserialize)]
@@ -68,17 +70,30 @@ pub(crate) fn decode_updates(
     let (bytes, cursors) =
         if has_cursors { decode(KIND_WITH_CURSORS, bytes)? } else { (bytes, vec![]) };
 
-    let (found, updates): (u128, Vec<OldUpdate>) = decode(KIND_UPDATES, bytes)?;
+    let updates = if is_format_12(bytes) {
+        decode_list::<ReportOfFormat12>(session, bytes)?
+    } else {
+        decode_list::<OldReport>(session, bytes)?
+    };
+    Ok(LoggedUpdates { updates, cursors: decode_cursors(cursors)? })
+}
+
+fn decode_list<Report: DeserializeOwned + Into<CostReport>>(
+    session: SessionId,
+    bytes: &[u8],
+) -> Result<Vec<UpdateRecord>, RecordError> {
+    let (found, updates): (u128, Vec<OldUpdate<Report>>) = decode(KIND_UPDATES, bytes)?;
     check_session(session, found)?;
-    Ok(LoggedUpdates { updates: convert_all(updates), cursors: decode_cursors(cursors)? })
+    Ok(convert_all(updates))
 }
 
 pub(crate) fn decode_feed_update(bytes: &[u8]) -> Result<UpdateRecord, RecordError> {
-    decode::<OldUpdate>(KIND_FEED_UPDATE, bytes).map(UpdateRecord::from)
+    // A feed has no reports, so both formats are alike.
+    decode::<OldUpdate<OldReport>>(KIND_FEED_UPDATE, bytes).map(UpdateRecord::from)
 }
 
-impl From<OldUpdate> for UpdateRecord {
-    fn from(old: OldUpdate) -> Self {
+impl<Report: Into<CostReport>> From<OldUpdate<Report>> for UpdateRecord {
+    fn from(old: OldUpdate<Report>) -> Self {
         let b = old.b.into_iter().map(|edit| edit.convert(|row| BIndex { row }));
         let entries = old.entries.into_iter();
         let entries = entries.map(|edit| edit.convert(|(row, col)| EntryIndex { row, col }));
