@@ -25,6 +25,9 @@ use crate::unreadable::Unreadable;
 /// Polling interval while waiting for another node's lease to expire.
 pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
+/// Time between two attempts to restore a session while the store is unreachable.
+const OUTAGE_POLL_INTERVAL: Duration = Duration::from_millis(100);
+
 /// Maximum time to wait to take over a session from a failed node. It exceeds the longest lease.
 pub(crate) const TAKEOVER_TIMEOUT: Duration = Duration::from_secs(12);
 
@@ -98,6 +101,7 @@ impl Node {
 
         let demand = if store.is_shared { Demand::Requested } else { Demand::Startup };
         let startup = StartupGuard(store);
+        let mut postponed = vec![];
         for session in store.address.send(BeginStartup).await?? {
             match self.restore_session(store, session, demand).await {
                 Ok(is_truncated) => {
@@ -111,6 +115,9 @@ impl Node {
                     | RestoreError::NoCapacity(_)
                     | RestoreError::Store(_)),
                 ) => {
+                    if matches!(&error, RestoreError::Store(error) if error.is_partitioned()) {
+                        postponed.push(session);
+                    }
                     self.inner.directory.send(RegisterEvicted { session, error }).await?;
                     summary.evicted += 1;
                 }
@@ -128,7 +135,27 @@ impl Node {
         if !store.is_shared {
             self.reserve_unreadable_names(store).await;
         }
+        self.restore_after_outage(postponed);
         Ok(summary)
+    }
+
+    /// Restores in the background the `sessions` that a start could not read from a shared store. No other
+    /// node takes them over, so without a request they would neither be solved nor ever expire.
+    fn restore_after_outage(&self, sessions: Vec<SessionId>) {
+        let Some(relay) = self.inner.relay.as_ref().filter(|_| !sessions.is_empty()) else {
+            return;
+        };
+        let node = self.clone();
+        relay.spawn_until_drain(move || async move {
+            node.restored().await;
+            for session in sessions {
+                while let Err(NodeError::Store(error)) = node.find_or_restore(session).await
+                    && error.is_partitioned()
+                {
+                    node.inner.environment.clock.sleep(OUTAGE_POLL_INTERVAL).await;
+                }
+            }
+        });
     }
 
     /// Reports a session whose records cannot be decoded, and returns the error of its restore. One in an
