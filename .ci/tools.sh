@@ -91,22 +91,10 @@ need_rust_target() { # TARGET
     fail "the tests need Rust's standard library for $1; install it and run this again"
 }
 
-node_version() { node -p 'parseInt(process.versions.node)'; }
-
-need_node_22() {
-  export NODE_22=node
-  if [ "$(node_version)" -lt 22 ]; then
-    NODE_22=$PWD/.tools/conda/nodejs/bin/node
+setup_node() { # uses the Node.js on the PATH if it is recent enough, which Debian's and Ubuntu's are not
+  if ! has node || [ "$(node -p 'parseInt(process.versions.node)')" -lt 26 ]; then
     need_conda_environment nodejs
-  fi
-}
-
-setup_node() {
-  need_packages nodejs:node npm
-  # Debian 12 and Ubuntu 24.04 have Node.js 18.
-  if [ "$(node_version)" -lt 20 ]; then
-    need_node_22
-    PATH=$(dirname "$NODE_22"):$PATH
+    PATH=$PWD/.tools/conda/nodejs/bin:$PATH
   fi
 }
 
@@ -141,7 +129,7 @@ setup_solver() {
 
 setup_default() {
   # One list, so that the user is asked once.
-  need_packages gcc:cc nodejs:node npm shellcheck "chromium:${CHROMIUM:-chromium}" curl openssl pkg-config \
+  need_packages gcc:cc shellcheck "chromium:${CHROMIUM:-chromium}" curl openssl pkg-config \
     bsdutils:script procps:/bin/kill strace redis-server nginx:/usr/sbin/nginx prometheus:promtool \
     prometheus-alertmanager
   setup_lint
@@ -160,7 +148,6 @@ setup_libraries() { # the libraries that the tutorials and the heavy Python test
 
 setup_heavy() {
   setup_libraries
-  need_node_22
   need_npm_packages .tools system
   need_pip_packages schemathesis .ci/requirements/pip/schemathesis.txt
   has websocat || pkg-config --exists openssl || install_packages libssl-dev
@@ -193,7 +180,6 @@ setup_deployment() {
   need_conda_package kubernetes-client kubectl
   need_conda_package etcd
   need_conda_package docker-compose
-  need_node_22
   need_npm_packages .tools/artillery artillery --ignore-scripts
 }
 

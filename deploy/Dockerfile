@@ -7,7 +7,7 @@ ARG BASE_IMAGE=gcr.io/distroless/cc-debian12:nonroot
 # The path of a prebuilt binary in the build context. Without it, weir is compiled.
 ARG BINARY
 
-FROM rust:1.95-bookworm AS binary
+FROM rust:1.100-bookworm AS binary
 WORKDIR /source
 COPY . .
 RUN cargo build --profile dist --locked --bin weir && strip -o /weir target/dist/weir

@@ -16,13 +16,15 @@ concurrency:
 jobs:
   test:
     runs-on: ubuntu-24.04
-    # The tests need Chromium and Node.js 20 from apt. On Ubuntu, Chromium is a snap.
+    # The tests need Chromium from apt. On Ubuntu, Chromium is a snap.
     # The image pins the toolchain of rustfmt and clippy. A rust-toolchain.toml would make every user download it.
-    container: rust:1.95.0-trixie
+    container: rust:1.100.1-trixie
     timeout-minutes: 90
     steps:
       - uses: actions/checkout@v4
       - run: rustup component add clippy rustfmt
+      - uses: actions/setup-node@v4
+        with: { node-version: 26 }
       - uses: taiki-e/install-action@nextest
       - uses: Swatinem/rust-cache@v2
       # The lints ask Git for the list of scripts, and the checkout belongs to another user.
@@ -34,7 +36,7 @@ jobs:
     timeout-minutes: 30
     steps:
       - uses: actions/checkout@v4
-      - uses: dtolnay/rust-toolchain@1.95
+      - uses: dtolnay/rust-toolchain@1.100
       - uses: Swatinem/rust-cache@v2
       - run: .ci/release sdist
       - uses: actions/upload-artifact@v4
@@ -61,14 +63,14 @@ jobs:
         with: { name: notices, path: clients/python }
       - uses: actions/setup-python@v5
         with: { python-version: "3.13" }
-      - uses: dtolnay/rust-toolchain@1.95
+      - uses: dtolnay/rust-toolchain@1.100
       - uses: taiki-e/install-action@nextest
       - run: cargo nextest run --locked --cargo-profile checked --package weir-solver --package weir-formats
       - uses: PyO3/maturin-action@v1
         with:
           args: --locked --profile dist --strip --manifest-path clients/python/Cargo.toml --out dist
           manylinux: auto
-          rust-toolchain: "1.95"
+          rust-toolchain: "1.100"
       - run: pip install dist/*.whl pytest pytest-xdist mypy networkx pandas distributed ipykernel joblib
       - run: pytest --numprocesses auto -m "not system and not server $FILTER" clients/python
         env:

@@ -20,7 +20,7 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 90
     env:
-      RUSTUP_TOOLCHAIN: "1.95"
+      RUSTUP_TOOLCHAIN: "1.100"
       CHROMIUM: /usr/bin/google-chrome
       # The default base has an older glibc than this runner.
       BASE_IMAGE: gcr.io/distroless/cc-debian13:nonroot
@@ -49,7 +49,7 @@ jobs:
       run: { shell: bash }
     steps:
       - uses: actions/checkout@v4
-      - uses: dtolnay/rust-toolchain@1.95
+      - uses: dtolnay/rust-toolchain@1.100
       # The script uses `realpath` and `sha256sum` of GNU coreutils.
       - if: runner.os == 'macOS'
         run: brew install coreutils && echo "$(brew --prefix coreutils)/libexec/gnubin" >>"$GITHUB_PATH"
@@ -76,7 +76,7 @@ jobs:
     permissions: { contents: read, id-token: write }
     steps:
       - uses: actions/checkout@v4
-      - uses: dtolnay/rust-toolchain@1.95
+      - uses: dtolnay/rust-toolchain@1.100
       - uses: rust-lang/crates-io-auth-action@v1
         id: auth
       - run: cargo publish --locked --package weir-solver --package weir-formats
@@ -94,5 +94,5 @@ jobs:
         with: { name: weir }
       # Trusted publishing needs npm 11.5.1.
       - uses: actions/setup-node@v4
-        with: { node-version: 24 }
+        with: { node-version: 26 }
       - run: npm publish ./weir-solver-*.tgz

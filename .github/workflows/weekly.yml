@@ -14,7 +14,7 @@ jobs:
     steps:
       - uses: actions/checkout@v4
       - uses: EmbarkStudios/cargo-deny-action@v2
-        with: { command: check advisories, rust-version: "1.95" }
+        with: { command: check advisories, rust-version: "1.100" }
 
   list:
     runs-on: ubuntu-24.04
@@ -38,7 +38,7 @@ jobs:
       CHROMIUM: /usr/bin/google-chrome
     steps:
       - uses: actions/checkout@v4
-      - uses: dtolnay/rust-toolchain@1.95.0
+      - uses: dtolnay/rust-toolchain@1.100.1
         with: { components: "clippy, rustfmt" }
       - uses: mamba-org/setup-micromamba@v2
       - run: .ci/run ${{ matrix.job }}

@@ -1,4 +1,4 @@
-# A load test for Artillery 2, which needs Node.js 22. See ../README.md.
+# A load test for Artillery 2. See ../README.md.
 config:
   target: "http://localhost:3000"
   phases:

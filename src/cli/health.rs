@@ -8,10 +8,10 @@ use std::time::Duration;
 use awc::{Client, Connector};
 use clap::Args;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::crypto::ring::default_provider;
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::{ClientConfig, DigitallySignedStruct, Error, SignatureScheme};
 use serde_json::Value;
+use weir_runtime::crypto::tls_provider;
 
 use crate::cli::address::parse_address;
 
@@ -57,7 +57,7 @@ pub(crate) fn run(&HealthArguments { bind, port, tls }: &HealthArguments) -> Exi
 
 /// Returns whether the server is ready, and its status.
 async fn fetch(url: &str) -> Result<(bool, String), String> {
-    let tls = ClientConfig::builder_with_provider(Arc::new(default_provider()))
+    let tls = ClientConfig::builder_with_provider(tls_provider())
         .with_safe_default_protocol_versions()
         .expect("the default provider supports the default versions")
         .dangerous()
@@ -109,6 +109,6 @@ impl ServerCertVerifier for AnyCertificate {
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        default_provider().signature_verification_algorithms.supported_schemes()
+        tls_provider().signature_verification_algorithms.supported_schemes()
     }
 }

@@ -31,14 +31,12 @@ impl MemoryLimit {
     /// That also disables transparent huge pages, because they keep freed memory resident. They raised
     /// the peak of one direct solve with 200,000 unknowns from 160 to 200 MiB.
     pub(crate) fn tune_allocator(self, cores: usize) {
-        /// `mi_option_purge_delay`, for which the bindings have no name.
-        const PURGE_DELAY: libmimalloc_sys::mi_option_t = 15;
         if self.0 >> 30 >= cores as u64 {
             return;
         }
 
         // SAFETY: the option exists, and mimalloc allows it to change at any time.
-        unsafe { libmimalloc_sys::mi_option_set(PURGE_DELAY, 0) };
+        unsafe { libmimalloc_sys::mi_option_set(libmimalloc_sys::mi_option_purge_delay, 0) };
 
         #[cfg(target_os = "linux")]
         if let Err(error) = rustix::thread::disable_transparent_huge_pages(true) {

@@ -17,7 +17,7 @@ def test_every_request_of_the_load_test_succeeds(tmp_path):
             url = server.stdout.readline().split()[-1]
             flags = ["--target", url, "--overrides", overrides, "--output", "report.json"]
             script = ROOT / "benches/load/artillery-config.yml"
-            run(os.environ["NODE_22"], ARTILLERY, "run", *flags, script, env=variables, cwd=tmp_path)
+            run("node", ARTILLERY, "run", *flags, script, env=variables, cwd=tmp_path)
         finally:
             server.terminate()
     counters = json.loads((tmp_path / "report.json").read_text())["aggregate"]["counters"]

@@ -125,7 +125,7 @@ fn random_names_are_no_formulas_and_can_be_recovered() {
         }
         assert_eq!(cells[12..], ["'=1+1", "''=1+1", "'a"]);
 
-        for delimiter in [b';', b'\t'] {
+        for delimiter in *b";\t" {
             let mut reader = csv::ReaderBuilder::new();
             let reader = reader.delimiter(delimiter).from_reader(text.as_bytes());
             // A row with more cells than the header is an error.

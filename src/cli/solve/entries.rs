@@ -58,7 +58,8 @@ pub(crate) fn run(arguments: &SolveArguments) -> ExitCode {
             ExitCode::from(u8::from(!response.is_accuracy_reached()))
         }
         Err(error @ InputError::EntryQuery(_)) => {
-            fail(OutputFormat::from_json_flag(arguments.json), &error);
+            // The input is valid, so this is a failed solve, which has another exit code.
+            let _ = fail(OutputFormat::from_json_flag(arguments.json), &error);
             ExitCode::from(1)
         }
         Err(error) => fail(OutputFormat::from_json_flag(arguments.json), &error),

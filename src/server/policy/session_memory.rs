@@ -99,7 +99,7 @@ impl MemoryAccount {
         let add_within = |total: &AtomicU64, limit: u64| {
             let most = limit - claim.margin(limit);
             let add = |total: u64| total.checked_add(bytes).filter(|total| *total <= most);
-            total.fetch_update(Ordering::Relaxed, Ordering::Relaxed, add).is_ok()
+            total.try_update(Ordering::Relaxed, Ordering::Relaxed, add).is_ok()
         };
         if !add_within(&self.tenant_total, self.quota()) {
             return false;

@@ -122,7 +122,7 @@ impl StoredBytes {
         }
         let limit = self.limit().unwrap_or(u64::MAX);
         let add = |total: u64| total.checked_add(added).filter(|total| *total <= limit);
-        let updated = self.total.fetch_update(Ordering::Relaxed, Ordering::Relaxed, add);
+        let updated = self.total.try_update(Ordering::Relaxed, Ordering::Relaxed, add);
         updated.map_err(|_| QuotaError { kind: QuotaKind::StoredBytes, limit, needed })?;
         self.replace(needed);
         Ok(())
@@ -162,9 +162,8 @@ pub fn network_bytes(network: Option<&Network>) -> u64 {
 
 /// Returns the encoded size of the names, edges and outputs in an update. O(edits).
 pub fn network_edit_bytes(update: &Update) -> usize {
-    let size =
-        |edits| postcard::serialize_with_flavor(edits, postcard::ser_flavors::Size::default());
-    update.network_edits().map_or(0, |edits| size(edits).expect("counting cannot fail"))
+    let size = |edits| postcard::serialized_size(edits).expect("counting cannot fail");
+    update.network_edits().map_or(0, size)
 }
 
 #[cfg(test)]

@@ -7,6 +7,7 @@ pub mod cancellable;
 pub mod client_request;
 pub mod clock;
 pub mod config;
+pub mod crypto;
 pub mod entropy;
 pub mod environment;
 pub mod event;

@@ -87,7 +87,7 @@ mod packed {
         serializer: S,
     ) -> Result<S::Ok, S::Error> {
         let edits = Vec::from_iter(updates.iter().map(Update::parts));
-        serializer.serialize_bytes(&postcard::to_stdvec(&edits).map_err(ser::Error::custom)?)
+        serializer.serialize_bytes(&postcard::to_vec(&edits).map_err(ser::Error::custom)?)
     }
 
     pub(crate) fn deserialize<'de, D: Deserializer<'de>>(

@@ -8,9 +8,9 @@ use std::time::Duration;
 
 use awc::error::{ConnectError, SendRequestError};
 use awc::{Client, Connector};
-use rustls::crypto::ring::default_provider;
 use rustls::{ClientConfig, RootCertStore};
 use rustls_native_certs::{CertificateResult, load_native_certs};
+use weir_runtime::crypto::tls_provider;
 
 static AUTHORITIES: LazyLock<CertificateResult> = LazyLock::new(load_native_certs);
 
@@ -26,7 +26,7 @@ pub fn build(timeout: Duration) -> Client {
 pub fn tls_config() -> Arc<ClientConfig> {
     let mut roots = RootCertStore::empty();
     roots.add_parsable_certificates(AUTHORITIES.certs.iter().cloned());
-    let mut tls = ClientConfig::builder_with_provider(Arc::new(default_provider()))
+    let mut tls = ClientConfig::builder_with_provider(tls_provider())
         .with_safe_default_protocol_versions()
         .expect("the default provider supports the default versions")
         .with_root_certificates(roots)

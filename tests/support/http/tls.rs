@@ -96,7 +96,7 @@ pub(crate) fn tunnel(server: SocketAddr, certificate: &Certificate) -> SocketAdd
 fn connector_trusting(certificate: &Path) -> TlsConnector {
     let mut roots = RootCertStore::empty();
     roots.add(CertificateDer::from_pem_file(certificate).unwrap()).unwrap();
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = weir_runtime::crypto::tls_provider();
     let config =
         ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions();
     let config = config.unwrap().with_root_certificates(roots).with_no_client_auth();

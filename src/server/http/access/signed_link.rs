@@ -105,7 +105,7 @@ impl SignedLink {
 
     /// Returns the link with its MAC, encoded as URL-safe Base64.
     pub(crate) fn sign(&self, secret: &LinkSecret) -> String {
-        let mut text = postcard::to_stdvec(self).expect("serializing to a Vec cannot fail");
+        let mut text = postcard::to_vec(self).expect("serializing to a Vec cannot fail");
         text.extend_from_slice(blake3::keyed_hash(secret, &text).as_bytes());
         BASE64_URL_SAFE_NO_PAD.encode(text)
     }

@@ -10,7 +10,6 @@ use std::{fs, io};
 
 use actix_http::Protocol;
 use rustls::ServerConfig;
-use rustls::crypto::ring;
 use rustls::pki_types::pem::{self, PemObject};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use tokio::io::{AsyncWriteExt, copy, sink};
@@ -20,6 +19,7 @@ use tokio_util::either::Either;
 use weir_protocol::problem::{Problem, ProblemKind};
 use weir_protocol::values::timestamp::Timestamp;
 use weir_runtime::clock::Clock;
+use weir_runtime::crypto::tls_provider;
 use weir_runtime::file_version::FileVersion;
 use x509_cert::der::Decode;
 
@@ -163,7 +163,7 @@ fn load(certificate: &Path, key: &Path) -> Result<(Arc<ServerConfig>, Leaf), Tls
 
     let private_key =
         read_pem(key, "an unencrypted PEM private key", PrivateKeyDer::from_pem_slice)?;
-    let mut config = ServerConfig::builder_with_provider(Arc::new(ring::default_provider()))
+    let mut config = ServerConfig::builder_with_provider(tls_provider())
         .with_safe_default_protocol_versions()
         .expect("ring supports TLS 1.2 and 1.3")
         .with_no_client_auth()

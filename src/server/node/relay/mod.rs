@@ -10,6 +10,11 @@
 //! - `server` handles requests from other nodes. It never relays: a request for a session that is
 //!   not here is rejected, and the requester retries.
 
+#![expect(
+    clippy::result_large_err,
+    reason = "copying an error is cheap beside the round trip that it ends"
+)]
+
 mod listing;
 mod owner_lookup;
 mod requests;

@@ -14,7 +14,6 @@ use ring::rand::SystemRandom;
 use ring::signature::Ed25519KeyPair;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::{AlwaysResolvesClientRawPublicKeys, Resumption};
-use rustls::crypto::ring::default_provider;
 use rustls::crypto::ring::sign::any_eddsa_type;
 use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls13_signature_with_raw_key};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
@@ -30,6 +29,7 @@ use tokio::net::TcpStream;
 use tokio_rustls::{StartHandshake, TlsConnector};
 use weir_policy::ids::PublicKey;
 
+use crate::crypto::tls_provider;
 use crate::links::{ByteStream, Links};
 
 const ALPN: &[u8] = b"weir-link";
@@ -64,7 +64,7 @@ impl TlsLinks {
         let certified_key =
             Arc::new(CertifiedKey::new(vec![[SPKI_PREFIX, &key.0].concat().into()], private));
 
-        let provider = Arc::new(default_provider());
+        let provider = tls_provider();
         let verifier = Arc::new(RawKeyVerifier(provider.signature_verification_algorithms));
 
         let mut client = ClientConfig::builder_with_provider(Arc::clone(&provider))

@@ -19,6 +19,7 @@ use super::scripts::WAIT_MARKER;
 use super::url::{RedisUrl, missing_replicas};
 use crate::StorageError;
 use weir_runtime::clock::Clock;
+use weir_runtime::crypto::tls_provider;
 use weir_runtime::moment::Moment;
 use weir_runtime::tasks::race;
 
@@ -86,7 +87,7 @@ impl RedisConnection {
     /// Fails if Redis is unreachable or unsupported, or if the URL of a cluster lacks `replicas`.
     pub(crate) fn open(url: RedisUrl) -> Result<Self, StorageError> {
         // This fails harmlessly if a crypto provider is already installed.
-        let _ = rustls::crypto::ring::default_provider().install_default();
+        let _ = Arc::unwrap_or_clone(tls_provider()).install_default();
         let (endpoint, info) = block_on(Endpoint::discover(url)).map_err(to_storage_error)?;
         info.check_supported()?;
         if endpoint.is_cluster && endpoint.url.replicas.is_none() {

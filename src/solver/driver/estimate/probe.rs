@@ -194,7 +194,8 @@ impl Driver {
 /// Returns the sign of each diagonal entry, if all other entries of its row have the opposite sign.
 fn signs_of_balance_equations(rows: Rows) -> Option<Vec<f64>> {
     let sign = |row| {
-        Some(rows.diagonal(row)?.signum()).filter(|_| floating::is_balance_equation(rows, row))
+        let sign = rows.diagonal(row)?.signum();
+        floating::is_balance_equation(rows, row).then_some(sign)
     };
     (0..rows.count()).map(sign).collect()
 }

@@ -165,8 +165,7 @@ impl Driver {
     }
 
     fn take_factor(&mut self, max_work: f64) -> Setup {
-        let class =
-            Some(self.selector.class()).filter(|_| self.selector.deviation() == Deviation::None);
+        let class = (self.selector.deviation() == Deviation::None).then(|| self.selector.class());
         let options = FactorOptions {
             tries_natural_order: false,
             max_memory_bytes: self.options().max_memory_bytes,

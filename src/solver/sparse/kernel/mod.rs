@@ -427,8 +427,8 @@ impl StencilRun<'_> {
         row: impl Fn(usize, f64, &mut f64) -> [f64; K],
     ) {
         let windows: [&[f64]; L] = std::array::from_fn(|k| self.x_window(k));
-        let values = self.values[..out.len() * L].chunks_exact(L);
-        for (offset, (values, out)) in values.zip(out).enumerate() {
+        let (values, _) = self.values[..out.len() * L].as_chunks::<L>();
+        for (offset, (values, out)) in values.iter().zip(out).enumerate() {
             prefetch_run(values, L);
             let mut sum = 0.0;
             for k in 0..L {

@@ -11,11 +11,10 @@ pub(super) fn on_one_thread(work: impl FnOnce() + Send) {
 
 /// Returns whether faer allocates a packing buffer for each dense product on this processor.
 fn dense_products_allocate() -> bool {
-    #[cfg(target_arch = "x86_64")]
-    if is_x86_feature_detected!("avx2") && is_x86_feature_detected!("fma") {
-        return false;
+    cfg_select! {
+        target_arch = "x86_64" => !(is_x86_feature_detected!("avx2") && is_x86_feature_detected!("fma")),
+        _ => true,
     }
-    true
 }
 
 fn check_warm_loops<T: Number>() {

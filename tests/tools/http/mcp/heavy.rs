@@ -7,10 +7,9 @@ use crate::support::http::server::TestServer;
 
 #[test]
 fn conformance_suite_passes() {
-    let node = std::env::var("NODE_22").expect("`.ci/run heavy` sets NODE_22 to Node.js 22");
     let server = TestServer::start();
     for revision in REVISIONS {
-        let output = Command::new(&node)
+        let output = Command::new("node")
             .current_dir(ROOT)
             .args([".tools/node_modules/.bin/conformance", "server", "--url", &server.url("/mcp")])
             .args(["--requirements", revision])
