@@ -25,8 +25,9 @@ use crate::unreadable::Unreadable;
 /// Polling interval while waiting for another node's lease to expire.
 pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-/// Time between two attempts to restore a session while the store is unreachable.
-const OUTAGE_POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// Time after which a start tries again to read a session. It doubles without a limit, because a session in
+/// an unknown format fails every time.
+const FIRST_RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// Maximum time to wait to take over a session from a failed node. It exceeds the longest lease.
 pub(crate) const TAKEOVER_TIMEOUT: Duration = Duration::from_secs(12);
@@ -115,7 +116,7 @@ impl Node {
                     | RestoreError::NoCapacity(_)
                     | RestoreError::Store(_)),
                 ) => {
-                    if matches!(&error, RestoreError::Store(error) if error.is_partitioned()) {
+                    if matches!(error, RestoreError::Store(_)) {
                         postponed.push(session);
                     }
                     self.inner.directory.send(RegisterEvicted { session, error }).await?;
@@ -141,18 +142,21 @@ impl Node {
 
     /// Restores in the background the `sessions` that a start could not read from a shared store. No other
     /// node takes them over, so without a request they would neither be solved nor ever expire.
-    fn restore_after_outage(&self, sessions: Vec<SessionId>) {
+    fn restore_after_outage(&self, mut sessions: Vec<SessionId>) {
         let Some(relay) = self.inner.relay.as_ref().filter(|_| !sessions.is_empty()) else {
             return;
         };
         let node = self.clone();
         relay.spawn_until_drain(move || async move {
             node.restored().await;
-            for session in sessions {
-                while let Err(NodeError::Store(error)) = node.find_or_restore(session).await
-                    && error.is_partitioned()
-                {
-                    node.inner.environment.clock.sleep(OUTAGE_POLL_INTERVAL).await;
+            let mut delay = FIRST_RETRY_DELAY;
+            while !sessions.is_empty() {
+                node.inner.environment.clock.sleep(delay).await;
+                delay *= 2;
+                for session in std::mem::take(&mut sessions) {
+                    if let Err(NodeError::Store(_)) = node.find_or_restore(session).await {
+                        sessions.push(session);
+                    }
                 }
             }
         });
