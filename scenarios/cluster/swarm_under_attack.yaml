@@ -1,6 +1,6 @@
 # An agent and a validator lie, and the session's owner loses power
 # in a storm. No update is lost, and a quorum certifies the result.
-# With the server's default lease, the takeover comes a second later.
+# With the server's default lease, the takeover comes half a second later.
 name: a swarm under attack
 time_limit: 60 s
 nodes: 4
@@ -18,4 +18,4 @@ faults:
   - { at: 600 ms, kind: cost_storm, rate: 100, senders: 2, duration: 7 s, timeout: 5 s }
   - { at: 1100 ms, kind: power_loss, node: 0, duration: 5 s }
 objectives:
-  - { availability: 94, recovery: 1500 ms }
+  - { availability: 99.9, recovery: 1 s }

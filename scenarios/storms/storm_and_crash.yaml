@@ -12,4 +12,4 @@ faults:
   - { at: 500 ms, kind: cost_storm, rate: 300, senders: 6, duration: 10 s, timeout: 5 s }
   - { at: 3100 ms, kind: power_loss, node: node-0, duration: 5 s }
 objectives:
-  - { availability: 99, recovery: 1500 ms }
+  - { availability: 99.9, recovery: 1 s }

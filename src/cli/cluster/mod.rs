@@ -56,7 +56,7 @@ pub(crate) struct ClusterArguments {
     #[arg(long, value_name = "FOLDER", conflicts_with = "store")]
     data_dir: Option<PathBuf>,
     /// Lease duration: a node that does not renew its lease within this time is considered dead
-    #[arg(long, value_name = "DURATION", default_value = "1s", value_parser = parse_lease, env = "WEIR_LEASE")]
+    #[arg(long, value_name = "DURATION", default_value = "500ms", value_parser = parse_lease, env = "WEIR_LEASE")]
     lease: Duration,
 }
 

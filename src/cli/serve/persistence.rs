@@ -55,7 +55,7 @@ pub(crate) struct PersistenceArguments {
     pub node_name: Option<String>,
     /// Lease duration: if a node does not renew its lease within this time, other nodes take over
     /// its sessions
-    #[arg(long, value_name = "DURATION", default_value = "1s", value_parser = parse_lease, env = "WEIR_LEASE")]
+    #[arg(long, value_name = "DURATION", default_value = "500ms", value_parser = parse_lease, env = "WEIR_LEASE")]
     lease: Duration,
     /// Durability mode: sync persists an update before acknowledging it; interval persists it
     /// within --durability-interval afterward [default: sync]

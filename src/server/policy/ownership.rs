@@ -17,7 +17,7 @@ use std::time::Duration;
 
 /// The lease of a node, unless its operator or a simulated scenario sets another. The manual's page of
 /// benchmarks has the measurement, under "Availability".
-pub const DEFAULT_LEASE: Duration = Duration::from_secs(1);
+pub const DEFAULT_LEASE: Duration = Duration::from_millis(500);
 
 /// Returns the time between two renewals of a lease that lasts for `lease`.
 pub fn renewal_interval(lease: Duration) -> Duration {
