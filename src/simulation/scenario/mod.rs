@@ -301,7 +301,7 @@ impl Scenario {
     /// # Errors
     /// Returns the first syntax or validation error.
     pub fn from_yaml(text: &str) -> Result<Self, InvalidScenario> {
-        let options = serde_saphyr::options! { with_snippet: false };
+        let options = serde_saphyr::options! { with_snippet: false, coerce_quoted_scalars: true };
         let scenario: Self = serde_saphyr::from_str_with_options(text, options)?;
         match scenario.validate() {
             Ok(()) => Ok(scenario),

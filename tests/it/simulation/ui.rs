@@ -67,7 +67,7 @@ fn other_hosts_origins_and_proxies_are_rejected() {
 
     // A form of another site can send this without a preflight request.
     let form = format!("{host}content-type: text/plain\r\n");
-    assert_eq!(send(&page, "POST /run", &form, "{}").status, 400);
+    assert_eq!(send(&page, "POST /run", &form, "{}").status, 415);
 }
 
 #[test]

@@ -22,7 +22,8 @@ fn restoring_server_is_live_but_not_ready_and_holds_requests() {
     let port = reserve_port();
     let address = port.local_addr().unwrap().as_socket().unwrap();
     let link = Proxy::start(([127, 0, 0, 1], 0).into(), redis.socket());
-    let flags = ["--store", &format!("redis://{}", link.address()), "--durability", "sync"];
+    // The renewals of the lease share the slow link with the session.
+    let flags = ["--store", &format!("redis://{}", link.address()), "--lease", "10s"];
     let mut server = Process::start_at(address, &flags);
     let system = poisson(100, "cg", json!({"live": true, "tolerance": 0.1}));
     let opened = post_json(address, "/api/v1/sessions", &system);

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use serde_json::Value;
 use weir_policy::access::{Permission, Permissions};
 
+use super::claim_value::ClaimValue;
 use super::{AccessFileError, invalid_value};
 
 /// Prefix of a scope or role that names a permission, as in `weir:read`.
@@ -72,12 +73,15 @@ fn texts<'c>(claims: &'c Value, name: &str) -> Vec<&'c str> {
 pub(super) struct RequiredClaims(BTreeMap<String, Vec<Value>>);
 
 impl RequiredClaims {
-    pub(super) fn parse(path: &str, raw: BTreeMap<String, Value>) -> Result<Self, AccessFileError> {
-        // YAML would read Google's `sub`, a string of 21 digits, as a rounded number.
+    pub(super) fn parse(
+        path: &str,
+        raw: BTreeMap<String, ClaimValue>,
+    ) -> Result<Self, AccessFileError> {
+        // YAML would read Google's `sub`, a string of 21 digits, as a number.
         const EXPECTED: &str = "a string (with a number in quotes), a boolean, or a list of them";
 
         let mut required = BTreeMap::new();
-        for (name, value) in raw {
+        for (name, ClaimValue(value)) in raw {
             let accepted = value.as_array().cloned().unwrap_or_else(|| vec![value.clone()]);
             let is_comparable = |value: &Value| value.is_string() || value.is_boolean();
             if accepted.is_empty() || !accepted.iter().all(is_comparable) {

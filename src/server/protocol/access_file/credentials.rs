@@ -5,10 +5,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use serde::{Deserialize, Deserializer};
-use serde_json::Value;
 use weir_policy::access::Caller;
 use weir_policy::quota::Limit;
 
+use super::claim_value::ClaimValue;
 use super::grant::{RawGrant, parse_permissions, parse_tenant};
 use super::limits::RawLimit;
 use super::{AccessFileError, ApiKeyEntry, Introspection, Issuer, KeyHash, invalid_value};
@@ -41,7 +41,7 @@ pub(super) struct RawIssuer {
     #[serde(default)]
     default_permissions: Vec<String>,
     #[serde(default)]
-    required_claims: BTreeMap<String, Value>,
+    required_claims: BTreeMap<String, ClaimValue>,
 }
 
 #[derive(Deserialize)]
@@ -60,7 +60,7 @@ pub(super) struct RawIntrospection {
     #[serde(default)]
     default_permissions: Vec<String>,
     #[serde(default)]
-    required_claims: BTreeMap<String, Value>,
+    required_claims: BTreeMap<String, ClaimValue>,
 }
 
 /// Deserializes a field without a value as the empty string, which is then rejected. A template

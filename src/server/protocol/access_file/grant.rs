@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use serde_json::Value;
 use weir_policy::access::{Caller, Permission, Permissions, Tenant};
 
+use super::claim_value::ClaimValue;
 use super::claims::{RequiredClaims, common_permissions, named_permissions};
 use super::{AccessFileError, invalid_value};
 
@@ -15,7 +16,7 @@ pub(super) struct RawGrant {
     pub tenant_claim: Option<String>,
     pub permissions: Vec<String>,
     pub default_permissions: Vec<String>,
-    pub required_claims: BTreeMap<String, Value>,
+    pub required_claims: BTreeMap<String, ClaimValue>,
 }
 
 /// The tenant and permissions granted to the tokens of an issuer or introspection endpoint.

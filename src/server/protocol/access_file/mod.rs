@@ -3,6 +3,7 @@
 //! serde reads the file into the `Raw…` types. Their `parse` methods validate the values, and take the
 //! `path` of the object in the file, such as `keys[2]`, for error messages.
 
+mod claim_value;
 mod claims;
 mod credentials;
 mod grant;
@@ -150,7 +151,7 @@ impl AccessSettings {
     pub fn with_defaults(text: &str, defaults: AccessDefaults) -> Result<Self, AccessFileError> {
         // Disable source snippets: if a file of secret keys is passed by mistake, they must not end
         // up in the log.
-        let options = serde_saphyr::options! { with_snippet: false };
+        let options = serde_saphyr::options! { with_snippet: false, coerce_quoted_scalars: true };
         let file = serde_saphyr::from_str_with_options(text, options);
         let RawAccessFile { keys, issuers, introspection, limits, quotas } =
             file.map_err(|error| AccessFileError::Syntax(redact_keys(&error.to_string())))?;
