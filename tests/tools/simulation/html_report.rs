@@ -69,7 +69,7 @@ fn report_shows_an_outage_in_its_headline_and_on_its_timeline() {
 #[test]
 fn report_shows_a_storm_and_a_missed_objective() {
     let text = fs::read_to_string(format!("{SCENARIOS}/storms/storm_and_crash.yaml")).unwrap();
-    let shown = report(&text.replace("recovery: 4 s", "recovery: 100 ms"), &[], 1);
+    let shown = report(&text.replace("recovery: 1 s", "recovery: 100 ms"), &[], 1);
     assert_eq!(shown["lanes"], json!(["node-0", "node-1", "node-2", "clients"]));
     for text in ["cost storm from clients", "3,000 updates offered", "expected at most 100 ms"] {
         assert!(contains(&shown["overview"], text), "{text}: {shown}");

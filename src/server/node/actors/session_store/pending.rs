@@ -29,8 +29,8 @@ pub(super) struct PendingAck {
 
 /// An acknowledgment that is ready to be sent.
 pub(super) struct Ack {
-    reply_to: Recipient<PersistDone>,
-    done: PersistDone,
+    pub reply_to: Recipient<PersistDone>,
+    pub done: PersistDone,
 }
 
 impl PendingAck {

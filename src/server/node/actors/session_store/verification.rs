@@ -11,6 +11,7 @@ use weir_session::messages::PersistDone;
 use weir_store::{StorageError, WriteFailures};
 
 use super::SessionStore;
+use super::pending::Ack;
 use crate::actors::lease::Lease;
 use crate::messages::CheckStore;
 
@@ -54,8 +55,10 @@ impl SessionStore {
         let is_full = self.health.is_full();
         let has_new_room = std::mem::replace(&mut self.was_full, is_full) && !is_full;
         for (&session, error) in &self.sticky_errors {
-            if error.is_partitioned() || (has_new_room && *error == StorageError::Full) {
-                self.notify_session(session, &StorageError::NeedsCheckpoint);
+            if (error.is_partitioned() || (has_new_room && *error == StorageError::Full))
+                && let Some(report) = self.error_report(session, StorageError::NeedsCheckpoint)
+            {
+                report.send();
             }
         }
     }
@@ -69,8 +72,12 @@ impl SessionStore {
         // Each session must have the message before the node serves requests again.
         for (session, error) in changed {
             self.pending.acks.remove(&session);
-            self.notify_session(session, &error);
+            let report = self.error_report(session, error.clone());
+            // Logging a loss needs the session's name, which the node forgets when the session ends.
             self.give_up(session, error);
+            if let Some(report) = report {
+                report.send();
+            }
         }
         if !self.pending.has_deletions() {
             self.update_health(&WriteFailures::new());
@@ -84,14 +91,11 @@ impl SessionStore {
         Ok(())
     }
 
-    /// Reports an error to a resident session, unless the acknowledgment of a pending write will.
-    fn notify_session(&self, session: SessionId, error: &StorageError) {
-        if !self.pending.awaits_ack(session)
-            && let Some(owned) = self.owned.get(&session)
-            && let Some(mailbox) = owned.mailbox.upgrade()
-        {
-            mailbox.do_send(PersistDone { ticket: owned.last_ticket, result: Err(error.clone()) });
-        }
+    /// Returns the report of an error to a resident session, unless a pending write will get one.
+    fn error_report(&self, session: SessionId, error: StorageError) -> Option<Ack> {
+        let owned = self.owned.get(&session).filter(|_| !self.pending.awaits_ack(session))?;
+        let done = PersistDone { ticket: owned.last_ticket, result: Err(error) };
+        Some(Ack { reply_to: owned.mailbox.upgrade()?, done })
     }
 
     /// Renews the lease, and returns whether that succeeded.
