@@ -56,9 +56,6 @@ pub trait Cluster {
         changes: &[(NameKey, Option<NameChange>)],
     ) -> Result<Vec<Option<Binding>>, StorageError>;
 
-    /// Returns the binding of a name. Does not wait for replicas.
-    fn peek_name(&mut self, key: &NameKey) -> Result<Option<Binding>, StorageError>;
-
     /// Returns the names and bindings of a tenant's persistent sessions that are stored, and frees the
     /// names of deleted ones. Does not wait for replicas.
     fn persistent_names(

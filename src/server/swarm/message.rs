@@ -162,8 +162,8 @@ pub enum SessionRequest {
     /// Requests a backup of the session.
     Export,
     Delete,
-    /// Asks the owner whether the session has this name, when the store is unavailable. The
-    /// response has the binding if it does and the owner holds a lease.
+    /// Asks the owner whether the session has this name. The response has the binding if it does and
+    /// the owner holds a lease.
     ConfirmName(SessionName),
     /// Requests the [`JoinedSession`] with which an agent's join is answered. Unlike the status, it
     /// does not require the `read` permission.

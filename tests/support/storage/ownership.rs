@@ -287,7 +287,7 @@ pub(crate) fn nothing_counts_before_a_replica_has_it<S: ReplicatedStore>() {
     store.fail_over();
     assert!(first.shared().verify_owned().unwrap().is_empty());
     assert_eq!(first.update(2), None);
-    assert!(first.shared().peek_name(&name_key("grid")).unwrap().is_some());
+    assert!(first.shared().names(&[(name_key("grid"), None)]).unwrap()[0].is_some());
     assert_eq!(second.update(epoch_start(1) + 1), FENCED);
 }
 
@@ -547,7 +547,7 @@ pub(crate) fn names_of_deleted_and_missing_sessions_are_not_listed<S: Replicated
 
     assert_eq!(first.write(StorageWrite::Delete(session())), None);
     assert_eq!(listed(), []);
-    assert_eq!(first.shared().peek_name(&name_key("grid")), Ok(None));
+    assert_eq!(first.shared().names(&[(name_key("grid"), None)]), Ok(vec![None]));
 
     // The listing has left the name of the session that was still being created.
     assert_eq!(first.write(checkpoint_write(created, 0)), None);

@@ -25,7 +25,7 @@ const STORE_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl Node {
     /// Returns the internal ID of the session that has `name` in the caller's tenant. Reads a shared
-    /// store, unless `name` is an internal ID or the session is resident on this node.
+    /// store, unless `name` is an internal ID, or the session is resident here or its owner is known.
     ///
     /// # Errors
     /// [`NodeError::Forbidden`] without `permission`, [`NameError::Unknown`], [`NodeError::Store`].
@@ -116,6 +116,16 @@ impl Node {
             return Ok(confirmed);
         }
 
+        // The store could be a former primary, so a read of it waits for the replicas. Asking the owner is faster.
+        let relay = self.inner.relay.as_ref();
+        let routed =
+            cached.filter(|binding| relay.is_some_and(|relay| relay.has_route(binding.session)));
+        if let Some(binding) = routed
+            && self.is_confirmed(key, binding).await
+        {
+            return Ok(cached);
+        }
+
         let timeout = if cached.is_some() { STORE_TIMEOUT } else { TAKEOVER_TIMEOUT };
         match Box::pin(self.within(timeout, names.apply(key, None))).await {
             // Other nodes may have given up on this node's session, and created the name again.
@@ -123,7 +133,9 @@ impl Node {
                 Err(NodeError::LeaseExpired)
             }
             Err(error) => match cached {
-                Some(binding) if self.is_confirmed(key, binding).await => Ok(cached),
+                Some(binding) if routed.is_none() && self.is_confirmed(key, binding).await => {
+                    Ok(cached)
+                }
                 Some(_) | None => Err(error),
             },
             found => found,

@@ -287,10 +287,6 @@ impl Cluster for RedisStorage {
         Ok(batches.collect::<Result<Vec<_>, _>>()?.concat())
     }
 
-    fn peek_name(&mut self, key: &NameKey) -> Result<Option<Binding>, StorageError> {
-        self.read_name(key)
-    }
-
     fn persistent_names(
         &mut self,
         tenant: &Tenant,

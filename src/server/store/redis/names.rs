@@ -31,11 +31,6 @@ impl RedisStorage {
         replies.into_iter().zip(changes).map(|(reply, (key, _))| parse_name(key, reply)).collect()
     }
 
-    pub(super) fn read_name(&mut self, key: &NameKey) -> Result<Option<Binding>, StorageError> {
-        let command = self.name_command(key, None);
-        parse_name(key, self.connection.query(&command))
-    }
-
     fn name_command(&self, NameKey { tenant, name }: &NameKey, change: Option<NameChange>) -> Cmd {
         let key = names_key(tenant);
         let mut command = script(&NAME, &[key.clone(), format!("{key}:{name}")]);

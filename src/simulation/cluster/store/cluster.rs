@@ -108,11 +108,6 @@ impl Cluster for MountedStore {
         Ok(bindings)
     }
 
-    fn peek_name(&mut self, key: &NameKey) -> Result<Option<Binding>, StorageError> {
-        let mut store = self.store.contents();
-        Ok(store.connect(self.writer, Connection::Data)?.names.0.get(key).copied())
-    }
-
     fn persistent_names(
         &mut self,
         tenant: &Tenant,

@@ -43,12 +43,6 @@ impl SessionStore {
         key: &NameKey,
         change: Option<NameChange>,
     ) -> Result<Option<Binding>, StorageError> {
-        // Most requests to another node's session come here, so they do not wait for the replicas. If the
-        // connection leads to a former primary, the renewals fail.
-        let may_peek = change.is_none() && self.health.renewal_error().is_none();
-        if may_peek && let Some(binding) = self.call_cluster(|cluster| cluster.peek_name(key))? {
-            return Ok(Some(binding));
-        }
         let bindings = self.call_cluster(|cluster| cluster.names(&[(key.clone(), change)]))?;
         Ok(bindings.into_iter().flatten().next())
     }
