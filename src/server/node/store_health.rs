@@ -76,11 +76,6 @@ impl StoreHealth {
         self.failures.lock().unwrap_or_else(PoisonError::into_inner).first().is_some()
     }
 
-    /// Returns the error of the last lease renewal, if it failed.
-    pub(crate) fn renewal_error(&self) -> Option<StorageError> {
-        self.failures.lock().unwrap_or_else(PoisonError::into_inner).renewal.clone()
-    }
-
     /// Changes the reasons for a failure, and records an event if the store starts or stops failing, or
     /// fails with another kind of error.
     pub(crate) fn update(&self, recorder: &Recorder, change: impl FnOnce(&mut Failures)) {
