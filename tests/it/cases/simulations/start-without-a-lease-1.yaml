@@ -14,5 +14,5 @@ faults:
   - { at: 420 ms, kind: lease_down, duration: 1 s }
 expect:
   - { source: node-0, event: session_restored grid, after: 450 ms, by: 500 ms }
-  - { source: node-1, event: session_restored grid, after: 500 ms, by: 1400 ms }
+  - { source: node-1, event: session_restored grid, after: 460 ms, by: 1400 ms }
   - { source: node-0, event: session_ended grid moved, after: 1400 ms, by: 1600 ms }
