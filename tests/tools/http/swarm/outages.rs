@@ -35,9 +35,10 @@ fn renewals_until_ready(redis: &Redis, node: &Node) -> usize {
     expiries.len()
 }
 
-/// Returns a node that has completed its first lease period, and its session.
+/// Returns a node that has completed its first lease period, and its session. The lease outlasts the
+/// timeout of a renewal, which the default does not.
 fn established(store: &str) -> (Node, String) {
-    let node = Node::with_store(store, "--durability sync");
+    let node = Node::with_store(store, "--lease 3s");
     let session = node.open(IDENTITY);
     assert_eq!(node.get("/api/v1/sessions/unknown").status, 404);
     (node, session)
