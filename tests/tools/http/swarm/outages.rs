@@ -35,8 +35,8 @@ fn renewals_until_ready(redis: &Redis, node: &Node) -> usize {
     expiries.len()
 }
 
-/// Returns a node that has completed its first lease period, and its session. The lease outlasts the
-/// timeout of a renewal, which the default does not.
+/// Returns a node that has completed its first lease period, and its session. Unlike the default, its lease
+/// is longer than the timeout of a renewal.
 fn established(store: &str) -> (Node, String) {
     let node = Node::with_store(store, "--lease 3s");
     let session = node.open(IDENTITY);
