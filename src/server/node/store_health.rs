@@ -127,10 +127,9 @@ impl StoreHealth {
         self.lock().as_ref().map(|membership| membership.own.clone())
     }
 
-    /// Returns the first peer that matches `predicate`, if it holds a lease and supports links.
-    /// Costs O(nodes).
+    /// Returns the first peer that matches `predicate`, if it holds a lease. Costs O(nodes).
     pub(crate) fn find_peer(&self, predicate: impl Fn(&Peer) -> bool) -> Option<Contact> {
-        self.lock().as_ref()?.others.iter().find(|peer| predicate(peer))?.contact()
+        self.lock().as_ref()?.others.iter().find(|peer| predicate(peer)).map(Peer::contact)
     }
 
     /// Returns the time since this node's lease expired, by the local clock, or `None` if no other

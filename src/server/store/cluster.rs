@@ -95,14 +95,13 @@ pub struct Peer {
     pub sessions: usize,
     /// Time until the lease expires unless it is renewed.
     pub lease_remaining: Duration,
-    /// The public key that authenticates connections to this node from other nodes, or `None` if it
-    /// runs a version of weir that predates such connections.
-    pub key: Option<PublicKey>,
+    /// The public key that authenticates connections to this node from other nodes.
+    pub key: PublicKey,
 }
 
 impl Peer {
-    pub fn contact(&self) -> Option<Contact> {
-        self.key.map(|key| Contact { address: self.address, key })
+    pub fn contact(&self) -> Contact {
+        Contact { address: self.address, key: self.key }
     }
 }
 

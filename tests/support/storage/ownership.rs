@@ -105,7 +105,7 @@ impl Member {
     fn join(store: &mut impl ReplicatedStore, node: u16) -> Self {
         let mut storage = store.open(node);
         let mut leases = storage.cluster().unwrap().take_leases().unwrap();
-        let contact = leases.renew().unwrap().local.contact().unwrap();
+        let contact = leases.renew().unwrap().local.contact();
         Self { storage, leases, contact }
     }
 

@@ -69,7 +69,7 @@ impl Fixture {
         let mut lease = storage.take_leases().unwrap();
         let node_lease =
             eventually("the node has a lease", || lease.renew().unwrap().peers.into_iter().next());
-        Self { node, node_key: node_lease.key.unwrap(), peer, redis }
+        Self { node, node_key: node_lease.key, peer, redis }
     }
 
     /// Connects as `peer` with the given protocol version. Returns `None` if the node closes the

@@ -82,7 +82,7 @@ impl Lease {
 
     /// Ends the lease for good, so that other nodes can take over without waiting for its expiry.
     pub(crate) fn release(&self) {
-        let contact = self.health.membership().and_then(|membership| membership.own.contact());
+        let contact = self.health.membership().map(|membership| membership.own.contact());
         if let Some((mut store, Contact { address, key })) =
             self.connection().store.take().zip(contact)
         {

@@ -89,7 +89,7 @@ impl Node {
         relay.refresh_peers().await;
         let other_nodes = relay.other_nodes();
         let requests = other_nodes.iter().map(async |peer| {
-            self.request_peer(relay, peer.contact()?, Operation::List { after, limit }).await.ok()
+            self.request_peer(relay, peer.contact(), Operation::List { after, limit }).await.ok()
         });
         for (peer, response) in other_nodes.iter().zip(join_all(requests).await) {
             if let Some(Response::Sessions(sessions)) = response {
@@ -109,7 +109,7 @@ impl Node {
     pub(crate) async fn peer_reports(&self) -> Vec<(Peer, Option<(NodeReport, LatencyCounts)>)> {
         let Some(relay) = &self.inner.relay else { return vec![] };
         let request = async |peer: &Peer| {
-            let response = self.request_peer(relay, peer.contact()?, Operation::Report);
+            let response = self.request_peer(relay, peer.contact(), Operation::Report);
             match relay.clock().timeout(REPORT_TIMEOUT, response).await? {
                 Ok(Response::Report(report)) => Some(*report),
                 _ => None,

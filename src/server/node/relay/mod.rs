@@ -137,8 +137,7 @@ impl Relay {
         let link_context = Arc::new(LinkContext::new(environment.clone(), lease));
         let spawner = Spawner(placement.executor().start(|_| TaskHost));
         let health = Arc::clone(&store.health);
-        let has_lease =
-            Box::new(move |key| health.find_peer(|peer| peer.key == Some(key)).is_some());
+        let has_lease = Box::new(move |key| health.find_peer(|peer| peer.key == key).is_some());
         let peers = Peers::new(Arc::clone(&link_context), links, spawner.clone(), has_lease);
 
         let renewer = store.renewer.clone()?;
@@ -184,7 +183,7 @@ impl Relay {
                 self.peers.first_contact(peer).await;
                 self.identify_peer(peer).await;
             };
-            join_all(self.other_nodes().iter().filter_map(Peer::contact).map(greet)).await;
+            join_all(self.other_nodes().iter().map(Peer::contact).map(greet)).await;
             self.clock().sleep(renewal_interval(self.link_context.lease)).await;
         }
     }

@@ -200,7 +200,7 @@ impl<'a> OwnerLookup<'a> {
             node.request_peer(relay, peer, Operation::Find(session)).await.map(|_| peer)
         };
         let mut requests: FuturesUnordered<_> =
-            relay.other_nodes().iter().filter_map(Peer::contact).map(find).collect();
+            relay.other_nodes().iter().map(Peer::contact).map(find).collect();
         let mut found = Ok(None);
         while let Some(response) = requests.next().await {
             match response {
@@ -232,9 +232,7 @@ impl<'a> OwnerLookup<'a> {
         }
 
         let error = match failure {
-            RelayError::Local(error) if error.has_moved() && !self.owner_lacks_links(&error) => {
-                error
-            }
+            RelayError::Local(error) if error.has_moved() => error,
             RelayError::Local(error @ NodeError::LeaseExpired) if self.may_recover_soon() => error,
             RelayError::Local(error) => return Err(error),
             // Retry, because this or another node may take over the session.
@@ -278,12 +276,5 @@ impl<'a> OwnerLookup<'a> {
     fn may_recover_soon(&self) -> bool {
         let outdated = self.node.outdated_ms().unwrap_or_default();
         Duration::from_millis(outdated.into()) < self.relay.link_context.lease
-    }
-
-    /// Returns whether the owner runs an older release without peer links. Clients must contact
-    /// such a node directly.
-    fn owner_lacks_links(&self, error: &NodeError) -> bool {
-        let NodeError::OwnedElsewhere { owner, .. } = error else { return false };
-        self.relay.other_nodes().iter().any(|peer| peer.address == *owner && peer.key.is_none())
     }
 }

@@ -43,7 +43,7 @@ impl Relay {
 
     /// Returns the peer whose lease lists `key`, rereading the leases if necessary.
     async fn peer_with_key(&self, key: PublicKey) -> Option<Contact> {
-        let find = || self.store.health.find_peer(|peer| peer.key == Some(key));
+        let find = || self.store.health.find_peer(|peer| peer.key == key);
         if find().is_none() {
             self.refresh_for_unknown_peer().await;
         }

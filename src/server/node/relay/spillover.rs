@@ -234,7 +234,7 @@ impl Node {
                 Ok(_) | Err(_) => None,
             };
         let requests: FuturesUnordered<_> =
-            relay.other_nodes().iter().filter_map(Peer::contact).map(get_capacity).collect();
+            relay.other_nodes().iter().map(Peer::contact).map(get_capacity).collect();
 
         let mut candidates = requests.filter_map(std::future::ready);
         let Some(first) = candidates.next().await else { return vec![] };

@@ -144,7 +144,7 @@ impl Relay {
 
         let others = self.other_nodes();
         let mut identities = registry.identities();
-        identities.retain(|key, _| others.iter().any(|other| other.key == Some(*key)));
+        identities.retain(|key, _| others.iter().any(|other| other.key == *key));
         let is_impostor = claims_validator && verified.is_none();
         let previous = identities.insert(peer.key, verified.map(|signed| signed.validator));
         if previous.is_none() && is_impostor {
@@ -192,7 +192,7 @@ impl Relay {
         let mut requests: FuturesUnordered<_> = self
             .other_nodes()
             .iter()
-            .filter_map(Peer::contact)
+            .map(Peer::contact)
             .map(|peer| self.identify_peer(peer))
             .collect();
         while self.validator_contact(name).is_none() {
@@ -205,9 +205,9 @@ impl Relay {
 
     fn validator_contact(&self, name: &str) -> Option<Contact> {
         let identities = self.validator_registry.as_ref()?.identities();
-        self.store.health.find_peer(|peer| {
-            peer.key.and_then(|key| identities.get(&key)?.as_deref()) == Some(name)
-        })
+        self.store
+            .health
+            .find_peer(|peer| identities.get(&peer.key).and_then(Option::as_deref) == Some(name))
     }
 
     /// Sends `operation` to another node on this node's own behalf rather than a client's. Returns

@@ -249,8 +249,8 @@ problem_kinds! {
          the update twice, or create a second session.";
     NotSessionOwner, "not-session-owner", 421, Rejected, "Session owned by another node":
         "Nodes normally forward requests to the session's owner. This request cannot be \
-         forwarded, because it is an update with `propagation_depth` 0, its response exceeds 1 \
-         GiB, or the owner runs an older version of weir. Send it directly to the URL in `owner`.";
+         forwarded, because it is an update with `propagation_depth` 0, or its response exceeds \
+         1 GiB. Send it directly to the URL in `owner`.";
     OwnerUnreachable, "owner-unreachable", 503, Unavailable, "Session owner unreachable":
         "The node in `owner` holds a valid lease but is not responding to this node. No update \
          was applied. Retry, possibly on another node. If the error persists, check that the nodes \

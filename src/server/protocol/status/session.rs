@@ -40,9 +40,7 @@ pub struct SessionStatus {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub takeover: Option<SessionTakeover>,
     /// The owner, followed by the validators if the session is certified and is neither evicted nor
-    /// ended. Nodes that only relay requests are not listed. Absent only if the owner runs an
-    /// earlier version of weir.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    /// ended. Nodes that only relay requests are not listed.
     pub swarm_nodes: Vec<SessionNode>,
     /// Absent if no agent has joined, and for the holder of a signed link.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -118,9 +116,7 @@ pub struct SessionStatus {
     /// progress updates, and how fast.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub residual_trend: Option<ResidualTrend>,
-    /// Absent only if the owner runs an earlier version of weir.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub verification_state: Option<VerificationStatus>,
+    pub verification_state: VerificationStatus,
     pub tolerance: f64,
     pub flops: u64,
     pub subscribers: usize,

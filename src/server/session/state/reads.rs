@@ -320,7 +320,7 @@ impl State {
             residual_is_bound: self.progress.residual_is_bound,
             convergence_rate: self.progress.rate,
             residual_trend: None,
-            verification_state: Some(self.verification_status()),
+            verification_state: self.verification_status(),
             tolerance: self.summary.tolerance,
             flops: self.progress.flops,
             subscribers: self.subscribers.count(),

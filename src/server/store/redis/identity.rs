@@ -108,7 +108,7 @@ impl Lease {
             host: self.host.clone(),
             sessions: self.sessions,
             lease_remaining,
-            key: Some(self.key),
+            key: self.key,
         }
     }
 }

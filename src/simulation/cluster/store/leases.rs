@@ -57,7 +57,7 @@ impl LeaseStore for MountedLeases {
             host: node.to_string(),
             sessions: lease.sessions,
             lease_remaining: lease.until.since(now),
-            key: Some(Writer { node: *node, process: lease.process }.key()),
+            key: Writer { node: *node, process: lease.process }.key(),
         };
         let others =
             contents.leases.iter().filter(|(other, lease)| **other != node && lease.until > now);
