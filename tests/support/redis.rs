@@ -93,12 +93,24 @@ impl Redis {
         if let Some((replica, primary)) = servers.get(3).zip(replicated) {
             let id = servers[primary].command(&["CLUSTER", "MYID"]);
             replica.await_output(&["CLUSTER", "REPLICATE", id.trim()], "OK");
-            replica.await_output(&["INFO", "replication"], "master_link_status:up");
+            servers[primary].await_acknowledged_write();
             for server in servers.iter() {
                 server.await_output(&["CLUSTER", "NODES"], "slave");
             }
         }
         servers
+    }
+
+    /// Waits until a replica acknowledges a write to this empty server. A replica can report its link as up
+    /// a second before the primary sends it anything.
+    fn await_acknowledged_write(&self) {
+        let mut client = redis::Client::open(format!("redis://{}", self.socket())).unwrap();
+        // This write needs no key, so any primary of a Redis Cluster accepts it.
+        let mut write = redis::pipe();
+        write.cmd("FLUSHALL").ignore().cmd("WAIT").arg(1).arg(100);
+        eventually("a replica acknowledges a write", || {
+            (write.query(&mut client) == Ok((1,))).then_some(())
+        });
     }
 
     /// Starts a replica of this server, and waits until it has the data.
