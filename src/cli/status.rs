@@ -6,7 +6,9 @@ use std::time::Duration;
 use clap::Args;
 use serde_json::{Value, json};
 use weir_protocol::status::HealthStatus;
-use weir_protocol::status::cluster::{ClusterStatus, DepartedNode, NodeReport, Severity, Takeover};
+use weir_protocol::status::cluster::{
+    ClusterNode, ClusterStatus, DepartedNode, NodeReport, Severity, Takeover,
+};
 use weir_solver::advanced::ByteSize;
 
 use crate::cli::api_client::{ApiClient, ApiError};
@@ -104,6 +106,7 @@ fn print(cluster: &ClusterStatus, page: &Page) {
     for DepartedNode { name, address, ago_ms, .. } in &cluster.departed_nodes {
         outln!("Node {name} ({address}) has been down for {}.", format_uptime(ago_ms / 1_000));
     }
+    print_upgrade(cluster);
     print_takeovers(cluster);
     let warnings =
         cluster.nodes.iter().flat_map(|node| &node.report).flat_map(|report| &report.warnings);
@@ -147,6 +150,20 @@ fn print_sessions(page: &Page) {
 
 fn section(title: &str, table: Table) {
     outln!("\n{title}\n{}", table.trim_fmt());
+}
+
+/// Prints which nodes still have to be upgraded, or that all can still go back.
+fn print_upgrade(cluster: &ClusterStatus) {
+    let newest_of = |node: &ClusterNode| node.formats.map(|formats| formats.newest);
+    let Some(newest) = cluster.nodes.iter().filter_map(newest_of).max() else { return };
+
+    let earlier = cluster.nodes.iter().filter(|node| newest_of(node) != Some(newest));
+    let names = Vec::from_iter(earlier.map(|node| node.name.as_str()));
+    if !names.is_empty() {
+        outln!("The features of format {newest} wait for the upgrade of {}.", names.join(", "));
+    } else if let Some(format) = cluster.store_format.filter(|format| *format < newest) {
+        outln!("No feature of format {newest} is in use, so nodes can go back to format {format}.");
+    }
 }
 
 fn print_takeovers(cluster: &ClusterStatus) {
@@ -202,7 +219,10 @@ fn nodes_table(cluster: &ClusterStatus) -> Table {
             node.name.clone(),
             address.to_owned(),
             text(&json!(report.status)),
-            report.version.clone(),
+            match node.formats {
+                Some(formats) => format!("{} (format {formats})", report.version),
+                None => report.version.clone(),
+            },
             format_uptime(report.uptime_ms / 1_000),
             format_count(report.sessions.active + report.sessions.idle),
             format_count(report.agents),

@@ -166,8 +166,7 @@ fn fuzz_cluster_message_decoder() {
     fuzz("link", invariants::link);
 }
 
-/// A change that breaks this test needs a new cluster protocol version, which must still decode
-/// these messages.
+/// A change that breaks this test would break rolling upgrades from the versions that send these messages.
 #[test]
 fn cluster_message_encoding_is_stable() {
     for bytes in corpus("link") {

@@ -112,6 +112,10 @@ impl SessionLog for SharedStorage {
         self.inner.lock().unwrap().get_or_init_secret(candidate)
     }
 
+    fn require_format(&mut self, format: u8) -> Result<u8, StorageError> {
+        self.inner.lock().unwrap().require_format(format)
+    }
+
     fn cluster(&mut self) -> Option<&mut dyn Cluster> {
         None
     }

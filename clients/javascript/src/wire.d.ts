@@ -1168,7 +1168,7 @@ export interface components {
              * @description A URL that explains this kind of problem.
              * @enum {string}
              */
-            type: "/problems/malformed-body" | "/problems/invalid-request" | "/problems/invalid-system" | "/problems/unsuitable-method" | "/problems/invalid-query" | "/problems/unknown-session" | "/problems/unknown-index" | "/problems/unknown-name" | "/problems/not-found" | "/problems/method-not-allowed" | "/problems/not-acceptable" | "/problems/unsupported-media-type" | "/problems/body-too-large" | "/problems/body-timeout" | "/problems/too-many-sessions" | "/problems/busy" | "/problems/draining" | "/problems/insufficient-memory" | "/problems/solution-not-ready" | "/problems/invalid-costs" | "/problems/too-many-entries" | "/problems/stale-costs" | "/problems/idempotency-conflict" | "/problems/update-too-old" | "/problems/update-lost" | "/problems/version-not-reached" | "/problems/reported-costs" | "/problems/unknown-agent" | "/problems/invalid-signature" | "/problems/agent-conflict" | "/problems/too-many-agents" | "/problems/agent-removed" | "/problems/agent-list-read-only" | "/problems/not-live" | "/problems/session-ended" | "/problems/session-exists" | "/problems/stored-limit-reached" | "/problems/too-many-updates" | "/problems/authentication-required" | "/problems/invalid-credentials" | "/problems/insufficient-permissions" | "/problems/local-user-only" | "/problems/quota-exceeded" | "/problems/tenant-over-quota" | "/problems/issuer-unavailable" | "/problems/access-file-invalid" | "/problems/origin-not-allowed" | "/problems/host-not-allowed" | "/problems/upgrade-required" | "/problems/https-required" | "/problems/too-many-subscriptions" | "/problems/too-many-streams" | "/problems/store-unavailable" | "/problems/store-full" | "/problems/session-damaged" | "/problems/outcome-unknown" | "/problems/not-session-owner" | "/problems/owner-unreachable" | "/problems/lease-expired" | "/problems/not-certified" | "/problems/no-quorum" | "/problems/too-many-feeds" | "/problems/follower-behind" | "/problems/feed-update-rejected" | "/problems/feed-gap" | "/problems/internal-error" | "/problems/max-iterations" | "/problems/breakdown" | "/problems/indefinite" | "/problems/diverged" | "/problems/stagnated" | "/problems/singular" | "/problems/precision-limit" | "/problems/unsuitable-preconditioner" | "/problems/memory-budget" | "/problems/corrupted";
+            type: "/problems/malformed-body" | "/problems/invalid-request" | "/problems/invalid-system" | "/problems/unsuitable-method" | "/problems/invalid-query" | "/problems/unknown-session" | "/problems/unknown-index" | "/problems/unknown-name" | "/problems/not-found" | "/problems/method-not-allowed" | "/problems/not-acceptable" | "/problems/unsupported-media-type" | "/problems/body-too-large" | "/problems/body-timeout" | "/problems/too-many-sessions" | "/problems/busy" | "/problems/draining" | "/problems/insufficient-memory" | "/problems/solution-not-ready" | "/problems/invalid-costs" | "/problems/too-many-entries" | "/problems/stale-costs" | "/problems/idempotency-conflict" | "/problems/update-too-old" | "/problems/update-lost" | "/problems/version-not-reached" | "/problems/reported-costs" | "/problems/unknown-agent" | "/problems/invalid-signature" | "/problems/agent-conflict" | "/problems/too-many-agents" | "/problems/agent-removed" | "/problems/agent-list-read-only" | "/problems/not-live" | "/problems/session-ended" | "/problems/session-exists" | "/problems/stored-limit-reached" | "/problems/too-many-updates" | "/problems/authentication-required" | "/problems/invalid-credentials" | "/problems/insufficient-permissions" | "/problems/local-user-only" | "/problems/quota-exceeded" | "/problems/tenant-over-quota" | "/problems/issuer-unavailable" | "/problems/access-file-invalid" | "/problems/origin-not-allowed" | "/problems/host-not-allowed" | "/problems/upgrade-required" | "/problems/https-required" | "/problems/too-many-subscriptions" | "/problems/too-many-streams" | "/problems/store-unavailable" | "/problems/store-full" | "/problems/session-damaged" | "/problems/outcome-unknown" | "/problems/not-session-owner" | "/problems/owner-unreachable" | "/problems/lease-expired" | "/problems/upgrade-incomplete" | "/problems/not-certified" | "/problems/no-quorum" | "/problems/too-many-feeds" | "/problems/follower-behind" | "/problems/feed-update-rejected" | "/problems/feed-gap" | "/problems/internal-error" | "/problems/max-iterations" | "/problems/breakdown" | "/problems/indefinite" | "/problems/diverged" | "/problems/stagnated" | "/problems/singular" | "/problems/precision-limit" | "/problems/unsuitable-preconditioner" | "/problems/memory-budget" | "/problems/corrupted";
             title: string;
             /** Format: int64 */
             status: number;
@@ -1317,7 +1317,7 @@ export interface components {
              * @description A URL that explains this kind of problem.
              * @enum {string}
              */
-            type: "/problems/malformed-body" | "/problems/invalid-request" | "/problems/invalid-system" | "/problems/unsuitable-method" | "/problems/invalid-query" | "/problems/unknown-session" | "/problems/unknown-index" | "/problems/unknown-name" | "/problems/not-found" | "/problems/method-not-allowed" | "/problems/not-acceptable" | "/problems/unsupported-media-type" | "/problems/body-too-large" | "/problems/body-timeout" | "/problems/too-many-sessions" | "/problems/busy" | "/problems/draining" | "/problems/insufficient-memory" | "/problems/solution-not-ready" | "/problems/invalid-costs" | "/problems/too-many-entries" | "/problems/stale-costs" | "/problems/idempotency-conflict" | "/problems/update-too-old" | "/problems/update-lost" | "/problems/version-not-reached" | "/problems/reported-costs" | "/problems/unknown-agent" | "/problems/invalid-signature" | "/problems/agent-conflict" | "/problems/too-many-agents" | "/problems/agent-removed" | "/problems/agent-list-read-only" | "/problems/not-live" | "/problems/session-ended" | "/problems/session-exists" | "/problems/stored-limit-reached" | "/problems/too-many-updates" | "/problems/authentication-required" | "/problems/invalid-credentials" | "/problems/insufficient-permissions" | "/problems/local-user-only" | "/problems/quota-exceeded" | "/problems/tenant-over-quota" | "/problems/issuer-unavailable" | "/problems/access-file-invalid" | "/problems/origin-not-allowed" | "/problems/host-not-allowed" | "/problems/upgrade-required" | "/problems/https-required" | "/problems/too-many-subscriptions" | "/problems/too-many-streams" | "/problems/store-unavailable" | "/problems/store-full" | "/problems/session-damaged" | "/problems/outcome-unknown" | "/problems/not-session-owner" | "/problems/owner-unreachable" | "/problems/lease-expired" | "/problems/not-certified" | "/problems/no-quorum" | "/problems/too-many-feeds" | "/problems/follower-behind" | "/problems/feed-update-rejected" | "/problems/feed-gap" | "/problems/internal-error" | "/problems/max-iterations" | "/problems/breakdown" | "/problems/indefinite" | "/problems/diverged" | "/problems/stagnated" | "/problems/singular" | "/problems/precision-limit" | "/problems/unsuitable-preconditioner" | "/problems/memory-budget" | "/problems/corrupted";
+            type: "/problems/malformed-body" | "/problems/invalid-request" | "/problems/invalid-system" | "/problems/unsuitable-method" | "/problems/invalid-query" | "/problems/unknown-session" | "/problems/unknown-index" | "/problems/unknown-name" | "/problems/not-found" | "/problems/method-not-allowed" | "/problems/not-acceptable" | "/problems/unsupported-media-type" | "/problems/body-too-large" | "/problems/body-timeout" | "/problems/too-many-sessions" | "/problems/busy" | "/problems/draining" | "/problems/insufficient-memory" | "/problems/solution-not-ready" | "/problems/invalid-costs" | "/problems/too-many-entries" | "/problems/stale-costs" | "/problems/idempotency-conflict" | "/problems/update-too-old" | "/problems/update-lost" | "/problems/version-not-reached" | "/problems/reported-costs" | "/problems/unknown-agent" | "/problems/invalid-signature" | "/problems/agent-conflict" | "/problems/too-many-agents" | "/problems/agent-removed" | "/problems/agent-list-read-only" | "/problems/not-live" | "/problems/session-ended" | "/problems/session-exists" | "/problems/stored-limit-reached" | "/problems/too-many-updates" | "/problems/authentication-required" | "/problems/invalid-credentials" | "/problems/insufficient-permissions" | "/problems/local-user-only" | "/problems/quota-exceeded" | "/problems/tenant-over-quota" | "/problems/issuer-unavailable" | "/problems/access-file-invalid" | "/problems/origin-not-allowed" | "/problems/host-not-allowed" | "/problems/upgrade-required" | "/problems/https-required" | "/problems/too-many-subscriptions" | "/problems/too-many-streams" | "/problems/store-unavailable" | "/problems/store-full" | "/problems/session-damaged" | "/problems/outcome-unknown" | "/problems/not-session-owner" | "/problems/owner-unreachable" | "/problems/lease-expired" | "/problems/upgrade-incomplete" | "/problems/not-certified" | "/problems/no-quorum" | "/problems/too-many-feeds" | "/problems/follower-behind" | "/problems/feed-update-rejected" | "/problems/feed-gap" | "/problems/internal-error" | "/problems/max-iterations" | "/problems/breakdown" | "/problems/indefinite" | "/problems/diverged" | "/problems/stagnated" | "/problems/singular" | "/problems/precision-limit" | "/problems/unsuitable-preconditioner" | "/problems/memory-budget" | "/problems/corrupted";
             title: string;
             /** Format: int64 */
             status: number;
@@ -2032,8 +2032,8 @@ export interface components {
             owner?: string;
             /** @description Present if the owner has taken the session over from another node, and has not evicted it since. Absent for a signed link. */
             takeover?: components["schemas"]["SessionTakeover"];
-            /** @description The owner, followed by the validators if the session is certified and is neither evicted nor ended. Nodes that only relay requests are not listed. Absent only if the owner runs an earlier version of weir. */
-            swarm_nodes?: components["schemas"]["SessionNode"][];
+            /** @description The owner, followed by the validators if the session is certified and is neither evicted nor ended. Nodes that only relay requests are not listed. */
+            swarm_nodes: components["schemas"]["SessionNode"][];
             /** @description Absent if no agent has joined, and for the holder of a signed link. */
             membership?: components["schemas"]["MembershipStatus"];
             /** @description The active and the departed agents, ordered by name. They are listed only in the response of `GET /api/v1/sessions/{id}`, and not after the session has ended. */
@@ -2094,8 +2094,7 @@ export interface components {
             convergence_rate?: number;
             /** @description Whether the residual norm has been falling, flat or rising over the session's recent progress updates, and how fast. */
             residual_trend?: components["schemas"]["ResidualTrend"];
-            /** @description Absent only if the owner runs an earlier version of weir. */
-            verification_state?: components["schemas"]["VerificationStatus"];
+            verification_state: components["schemas"]["VerificationStatus"];
             /** Format: double */
             tolerance: number;
             /** Format: int64 */
@@ -2917,7 +2916,7 @@ export interface components {
             unknown_key: number;
             /**
              * Format: int64
-             * @description Connections rejected because the peer uses an unsupported protocol version.
+             * @description Connections rejected because the peer supports none of this node's formats.
              */
             version_mismatch: number;
             /**
@@ -3088,6 +3087,11 @@ export interface components {
             nodes: components["schemas"]["ClusterNode"][];
             /** @description The nodes that have stopped or failed within the last hour, most recent first. */
             departed_nodes: components["schemas"]["DepartedNode"][];
+            /**
+             * Format: int64
+             * @description The format that a node must support to join. It rises when a feature of a later format is first used. Absent for a standalone server.
+             */
+            store_format?: number;
             validators: components["schemas"]["ValidatorStatus"][];
             /**
              * Format: int64
@@ -3108,10 +3112,19 @@ export interface components {
             /** @description The address at which other nodes reach this one. Absent for a standalone server. */
             address?: string;
             host: string;
+            /** @description The store formats that the node's version supports. Absent for a standalone server. */
+            formats?: components["schemas"]["FormatRange"];
             /** @description Whether this is the responding node. */
             is_self: boolean;
             /** @description Absent if the node did not respond. */
             report?: components["schemas"]["NodeReport"];
+        };
+        /** @description The store formats that a node supports. Two nodes work together if their ranges overlap. */
+        FormatRange: {
+            /** Format: int64 */
+            oldest: number;
+            /** Format: int64 */
+            newest: number;
         };
         /** @description A node's condition and load. */
         NodeReport: {
@@ -4495,6 +4508,7 @@ export type EntryOutcome = components['schemas']['EntryOutcome'];
 export type EntryMethod = components['schemas']['EntryMethod'];
 export type ClusterStatus = components['schemas']['ClusterStatus'];
 export type ClusterNode = components['schemas']['ClusterNode'];
+export type FormatRange = components['schemas']['FormatRange'];
 export type NodeReport = components['schemas']['NodeReport'];
 export type HealthStatus = components['schemas']['HealthStatus'];
 export type SessionCounts = components['schemas']['SessionCounts'];

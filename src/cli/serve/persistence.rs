@@ -10,6 +10,7 @@ use rand::RngExt;
 use rustix::system::uname;
 use tokio::task::spawn_blocking;
 use weir_policy::durability::Durability;
+use weir_policy::formats::FORMATS;
 use weir_policy::ids::{NodeId, PublicKey};
 use weir_runtime::clock::Clock;
 use weir_runtime::entropy::Entropy;
@@ -153,6 +154,7 @@ impl PersistenceArguments {
                     run: Entropy::system(NodeId(0)).stream("run").random(),
                     lease: self.lease,
                     key,
+                    formats: FORMATS,
                 };
 
                 let copies = self.prepare_recovery_folder(identity.run).map_err(|error| {

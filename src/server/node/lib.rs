@@ -26,6 +26,7 @@ use std::time::Duration;
 use actix::Addr;
 use tokio::sync::Semaphore;
 use weir_policy::access::{Caller, Permission, Tenant};
+use weir_policy::formats::FormatRange;
 use weir_policy::ids::{SessionId, SystemVersion};
 use weir_policy::request_memory::RequestMemory;
 use weir_policy::tenant_quota::{Share, SharedQuotas, TenantQuotas};
@@ -94,6 +95,7 @@ struct NodeInner {
     max_session_duration: Duration,
     stall_timeout: Duration,
     drain_timeout: Duration,
+    formats: FormatRange,
     stream_limit: StreamLimit,
     /// Limits the node to computing one picture (a layout for drawing `x`) at a time.
     picture_permit: Semaphore,

@@ -240,6 +240,7 @@ impl NodeInner {
             max_session_duration: config.max_session_duration,
             stall_timeout: config.stall_timeout,
             drain_timeout: config.drain_timeout,
+            formats: config.formats,
             stream_limit: StreamLimit::new(config.max_streams),
             picture_permit: Semaphore::new(1),
             output_readers: watch::SharedReaders::default(),

@@ -338,6 +338,12 @@ pub(crate) struct RefreshPeers {
 #[rtype(result = "()")]
 pub(crate) struct RevokeLease(pub Contact);
 
+/// Node → SessionStore: raises the format that the store requires, if every node supports it, and returns
+/// the required format.
+#[derive(Debug, Message)]
+#[rtype(result = "Result<u8, StorageError>")]
+pub(crate) struct RequireFormat(pub u8);
+
 /// Node → SessionStore: adds or removes an agent if `change` is given, and returns the tenant's
 /// roster of registered agents and their public keys.
 #[derive(Debug, Message)]

@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 use std::mem::discriminant;
 use std::ops::Range;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU8, Ordering};
 use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
@@ -37,6 +37,8 @@ pub(crate) struct StoreHealth {
     is_full: AtomicBool,
     /// Whether it found settings that can lose acknowledged writes.
     is_unsafe: AtomicBool,
+    /// The format that the store was last known to require, or 0.
+    required_format: AtomicU8,
     /// The sessions whose last write has failed.
     failed_writes: Mutex<WriteFailures>,
 }
@@ -110,6 +112,15 @@ impl StoreHealth {
     /// Returns whether the last lease renewal found settings that can lose acknowledged writes.
     pub(crate) fn is_unsafe(&self) -> bool {
         self.is_unsafe.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn required_format(&self) -> u8 {
+        self.required_format.load(Ordering::Relaxed)
+    }
+
+    /// Records what the store requires. It can also fall, because an erased store has forgotten it.
+    pub(crate) fn set_required_format(&self, format: u8) {
+        self.required_format.store(format, Ordering::Relaxed);
     }
 
     /// Returns the cluster membership, or `None` if the storage is not shared.
@@ -190,6 +201,7 @@ impl StoreHealth {
         let LeaseRenewal {
             local: own,
             peers: others,
+            required_format,
             has_store_changed,
             was_held,
             was_erased,
@@ -200,6 +212,7 @@ impl StoreHealth {
         let [sent, received] =
             [during.start, during.end].map(|moment| moment.since(Moment::default()));
 
+        self.set_required_format(required_format);
         self.is_full.store(is_full, Ordering::Relaxed);
         self.update(recorder, |failures| failures.full = is_full.then_some(StorageError::Full));
         if was_erased {

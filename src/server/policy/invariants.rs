@@ -43,11 +43,12 @@ pub enum Invariant {
     OutputsAreCorrect,
     WhatIfsAreCorrect,
     WatchesAreCurrent,
+    FeaturesWaitForUpgrades,
     ExpectationsAreMet,
 }
 
 impl Invariant {
-    pub const ALL: [Self; 37] = [
+    pub const ALL: [Self; 38] = [
         Self::AcknowledgedUpdatesSurvive,
         Self::PendingUpdatesPersist,
         Self::LossReportsAreTrue,
@@ -84,6 +85,7 @@ impl Invariant {
         Self::OutputsAreCorrect,
         Self::WhatIfsAreCorrect,
         Self::WatchesAreCurrent,
+        Self::FeaturesWaitForUpgrades,
         Self::ExpectationsAreMet,
     ];
 
@@ -127,6 +129,7 @@ impl Invariant {
             Self::OutputsAreCorrect => "outputs-are-correct",
             Self::WhatIfsAreCorrect => "what-ifs-are-correct",
             Self::WatchesAreCurrent => "watches-are-current",
+            Self::FeaturesWaitForUpgrades => "features-wait-for-upgrades",
             Self::ExpectationsAreMet => "expectations-are-met",
         }
     }
@@ -254,6 +257,10 @@ impl Invariant {
             Self::WatchesAreCurrent => {
                 "A watch reports only true values and states, and reports the current ones soon \
                  after updates and faults stop."
+            }
+            Self::FeaturesWaitForUpgrades => {
+                "No node holds a lease while the store has a session with a feature that its version \
+                 lacks."
             }
             Self::ExpectationsAreMet => {
                 "Everything that a scenario expects happens on time, and nothing unexpected \

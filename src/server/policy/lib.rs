@@ -12,6 +12,7 @@ pub mod digest;
 pub mod durability;
 pub mod epochs;
 pub mod fair_queue;
+pub mod formats;
 pub mod idempotency;
 pub mod ids;
 pub mod invariants;

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use weir_policy::durability::Durability;
+use weir_policy::formats::{FORMATS, FormatRange};
 use weir_policy::reports::membership::DEFAULT_MAX_AGENTS;
 use weir_policy::roster::Roster;
 use weir_policy::tenant_quota::SharedQuotas;
@@ -72,6 +73,8 @@ pub struct NodeConfig {
     pub durability: Durability,
     /// Time allowed for subscribers to receive their end frames during shutdown.
     pub drain_timeout: Duration,
+    /// The formats that the node supports. Only a simulation of another version changes them.
+    pub formats: FormatRange,
 }
 
 impl NodeConfig {
@@ -104,6 +107,7 @@ impl NodeConfig {
             agents: None,
             durability: Durability::Sync,
             drain_timeout: Duration::from_secs(30),
+            formats: FORMATS,
         }
     }
 }

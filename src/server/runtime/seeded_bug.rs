@@ -114,10 +114,12 @@ pub enum SeededBug {
     ForgetsQueuedUpdates,
     /// A stream reports an update whose outcome is unknown as rejected.
     RejectsUpdateInDoubt,
+    /// A node uses a feature as soon as the peers that it knows support it, without asking the store.
+    TrustsKnownPeers,
 }
 
 impl SeededBug {
-    pub const ALL: [Self; 48] = [
+    pub const ALL: [Self; 49] = [
         Self::AcknowledgesTooEarly,
         Self::PersistsTooLate,
         Self::SkipsDeduplication,
@@ -166,5 +168,6 @@ impl SeededBug {
         Self::IgnoresWindow,
         Self::ForgetsQueuedUpdates,
         Self::RejectsUpdateInDoubt,
+        Self::TrustsKnownPeers,
     ];
 }

@@ -141,6 +141,10 @@ pub enum NodeError {
          of weir"
     )]
     RelayFailed,
+    #[error(
+        "the feature `{feature}` needs store format {format}, which not every node supports yet"
+    )]
+    UpgradeIncomplete { feature: String, format: u8 },
     #[error("the server is shutting down; retry later or use another server")]
     Draining,
     #[error(
@@ -376,6 +380,8 @@ impl From<NodeError> for Problem {
             Error::OwnerUnavailable => temporary(Kind::OwnerUnreachable, SHORT_RETRY),
             Error::LeaseExpired => temporary(Kind::LeaseExpired, SHORT_RETRY)
                 .with_hint("retry on another node, or when Redis is reachable again"),
+            Error::UpgradeIncomplete { .. } => problem(Kind::UpgradeIncomplete)
+                .with_hint("upgrade or stop the nodes for which `weir status` shows an earlier format"),
             Error::RelayFailed => problem(Kind::Internal),
             Error::Draining | Error::Stopped => temporary(Kind::Draining, LONG_RETRY),
         }

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use weir_policy::access::Tenant;
+use weir_policy::formats::FormatRange;
 use weir_policy::ids::{PublicKey, SessionId, SessionName};
 use weir_policy::names::{Binding, NameChange, NameKey};
 
@@ -97,6 +98,7 @@ pub struct Peer {
     pub lease_remaining: Duration,
     /// The public key that authenticates connections to this node from other nodes.
     pub key: PublicKey,
+    pub formats: FormatRange,
 }
 
 impl Peer {
@@ -120,6 +122,8 @@ pub struct LeaseRenewal {
     /// and key), as other nodes see it.
     pub local: Peer,
     pub peers: Vec<Peer>,
+    /// The format that a node must support to get a lease.
+    pub required_format: u8,
     /// Whether the connection was replaced since the previous renewal, any primary has restarted, failed
     /// over or been erased, or a node has stopped a lost session that another one may be serving.
     pub has_store_changed: bool,
@@ -138,10 +142,12 @@ pub struct LeaseRenewal {
 
 /// The leases in a shared store, reached independently of its data. Calls block on network I/O.
 pub trait LeaseStore: Send {
-    /// Renews this node's lease, and returns the current cluster membership.
+    /// Renews this node's lease, and returns the current cluster membership. The store then requires at
+    /// least this node's oldest format.
     ///
     /// # Errors
-    /// Fails if the store, or the replicas that it waits for, are unreachable.
+    /// Fails if the store, or the replicas that it waits for, are unreachable, or if the store requires a
+    /// later format than this node supports.
     fn renew(&mut self) -> Result<LeaseRenewal, StorageError>;
 
     /// Ends the lease of the node at `address` early, provided that the lease still contains `key`.

@@ -1,40 +1,47 @@
-//! The versions of the stores' layouts. Records have a version of their own.
+//! The marks by which a store states its format, so that a version of weir that would misread it does not
+//! start.
 //!
-//! A store states its layout, so that a version of weir that would misread it does not start.
+//! | format | folder | Redis |
+//! |---|---|---|
+//! | 12 | No journal. `folder/layout_12.rs` upgrades it. | The keys of format 17, with fewer fields. |
+//! | 16 | No manifest, and no mark at the start of a commit. | The same. |
+//! | from 17 | The file `format` rises when a feature is first used. | `weir:format` is the layout of the keys. Features raise a field beside the leases. |
+
+use weir_policy::formats::{FORMATS, FormatRange};
 
 use super::StorageError;
 
-/// The layouts that this version opens in one kind of store, in ascending order. It marks a store with the
-/// last.
-pub struct Layouts(&'static [u8]);
+/// The released formats before those of [`FORMATS`]. A store with one of them is upgraded when it is opened.
+const EARLIER_FORMATS: [u8; 2] = [12, 16];
 
-/// Layout 12 has no journal, and `folder/layout_12.rs` upgrades it. Layout 17 adds the manifest to layout 16,
-/// marks the start of each commit, and can hold records of format 17.
-pub const FOLDER_LAYOUTS: Layouts = Layouts(&[12, 16, 17]);
-/// All of these have the same keys, but each can hold fields and records that an earlier reader does not know.
-pub const REDIS_LAYOUTS: Layouts = Layouts(&[12, 16, 17]);
+/// Parses the mark of a store, and checks that this version opens it.
+pub(crate) fn check_mark(mark: &str) -> Result<u8, StorageError> {
+    let mark = mark.trim();
+    let known = Vec::from_iter(EARLIER_FORMATS.into_iter().chain(FORMATS.oldest..=FORMATS.newest));
+    let hint = match mark.parse::<u8>() {
+        Ok(format) if known.contains(&format) => return Ok(format),
+        Ok(format) if format < FORMATS.oldest => {
+            "run `weir backup` with the version of weir that wrote it, and start this one with an \
+             empty store and `--restore`"
+        }
+        Ok(_) => "a later version of weir has written it, so start that version",
+        Err(_) => "check that `--store` names a store of weir",
+    };
+    Err(StorageError::new(format!(
+        "unsupported store format: expected one of {known:?}, found {mark:.20}; {hint}"
+    )))
+}
 
-impl Layouts {
-    /// Returns the layout that this version writes.
-    pub fn current(&self) -> u8 {
-        *self.0.last().expect("a store has a layout")
+/// Checks that a node with `formats` may join a cluster whose store requires the format `required`.
+///
+/// # Errors
+/// Fails if the node's version is too old for that.
+pub fn check_required_format(required: u8, formats: FormatRange) -> Result<(), StorageError> {
+    if required <= formats.newest {
+        return Ok(());
     }
-
-    /// Parses the mark of a store, and checks that this version opens it.
-    pub(crate) fn check(&self, mark: &str) -> Result<u8, StorageError> {
-        let mark = mark.trim();
-        let hint = match mark.parse::<u8>() {
-            Ok(layout) if self.0.contains(&layout) => return Ok(layout),
-            Ok(layout) if layout < self.current() => {
-                "run `weir backup` with the version of weir that wrote it, and start this one with \
-                 an empty store and `--restore`"
-            }
-            Ok(_) => "a later version of weir has written it, so start that version",
-            Err(_) => "check that `--store` names a store of weir",
-        };
-        Err(StorageError::new(format!(
-            "unsupported store format: expected one of {:?}, found {mark:.20}; {hint}",
-            self.0
-        )))
-    }
+    Err(StorageError::new(format!(
+        "the cluster uses a feature of store format {required}, but this node supports only format \
+         {formats}; upgrade it to the version of weir that the other nodes run"
+    )))
 }

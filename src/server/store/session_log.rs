@@ -72,6 +72,10 @@ pub trait SessionLog: Send {
     /// stores and returns `candidate`.
     fn get_or_init_secret(&mut self, candidate: [u8; 32]) -> Result<SharedSecret, StorageError>;
 
+    /// Durably raises the format that a node must support to use this store, unless a node with a lease
+    /// lacks `format`. Returns the required format afterward. `weir_policy::formats` has the rules.
+    fn require_format(&mut self, format: u8) -> Result<u8, StorageError>;
+
     /// Returns this store as a cluster's, or `None` if only one node can use it.
     fn cluster(&mut self) -> Option<&mut dyn Cluster>;
 

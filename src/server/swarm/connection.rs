@@ -1,10 +1,10 @@
 //! A bidirectional message connection between two nodes, with a handshake, keepalives and
 //! backpressure.
 //!
-//! In the handshake, each side sends its protocol version and its lease duration in milliseconds,
-//! four bytes each. The longer lease becomes the idle timeout. Each side sends three pings per
-//! timeout period and disconnects from a peer that is silent for a whole period, so both ends
-//! detect a failure even if the network does not report it.
+//! In the handshake, each side sends the oldest and the newest format that it supports, in two bytes
+//! each, and its lease duration in milliseconds, in four. The ranges must overlap. The longer lease
+//! becomes the idle timeout. Each side sends three pings per timeout period and disconnects from a peer
+//! that is silent for a whole period, so both ends detect a failure even if the network does not report it.
 //!
 //! The send queue is bounded to `MAX_QUEUED_MESSAGES` short messages and one long message. Further
 //! senders wait, without blocking other connections.
@@ -20,6 +20,7 @@ use bytes::BytesMut;
 use futures_util::future::try_join3;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
+use weir_policy::formats::FormatRange;
 use weir_protocol::status::RejectedLinks;
 use weir_runtime::environment::Environment;
 use weir_runtime::event::Event;
@@ -28,7 +29,7 @@ use weir_runtime::links::ByteStream;
 use crate::chunk::{
     ChunkKind, ChunkReader, MAX_CHUNK_BYTES, MAX_MESSAGE_BYTES, MessageError, write_chunk,
 };
-use crate::message::{Message, VERSION};
+use crate::message::Message;
 
 /// Maximum number of short (single-chunk) messages in the send queue, which take at most 16 MiB.
 const MAX_QUEUED_MESSAGES: usize = 256;
@@ -58,10 +59,9 @@ pub enum LinkError {
     )]
     UnknownKey,
     #[error(
-        "the peer uses cluster protocol version {0}, but this node uses version {VERSION}; \
-         upgrade the older node"
+        "the peer supports format {peer}, but this node supports format {own}; upgrade the older node"
     )]
-    VersionMismatch(u32),
+    VersionMismatch { peer: FormatRange, own: FormatRange },
     #[error(
         "invalid message from the peer ({0}); check that both nodes run compatible versions of weir"
     )]
@@ -86,19 +86,20 @@ impl From<io::Error> for LinkError {
     }
 }
 
-/// What all of a node's connections to other nodes share: its environment, its lease duration and
-/// the counts of rejected connections.
+/// What all of a node's connections to other nodes share: its environment, its lease duration,
+/// its formats and the counts of rejected connections.
 #[derive(Debug)]
 pub struct LinkContext {
     pub environment: Environment,
     /// This node's lease duration, which is also the minimum idle timeout.
     pub lease: Duration,
+    formats: FormatRange,
     rejected: Mutex<RejectedLinks>,
 }
 
 impl LinkContext {
-    pub fn new(environment: Environment, lease: Duration) -> Self {
-        Self { environment, lease, rejected: Mutex::default() }
+    pub fn new(environment: Environment, lease: Duration, formats: FormatRange) -> Self {
+        Self { environment, lease, formats, rejected: Mutex::default() }
     }
 
     pub fn rejected(&self) -> RejectedLinks {
@@ -111,7 +112,7 @@ impl LinkContext {
         let mut rejected = self.rejected.lock().unwrap_or_else(PoisonError::into_inner);
         let count = match error {
             LinkError::UnknownKey => &mut rejected.unknown_key,
-            LinkError::VersionMismatch(_) => &mut rejected.version_mismatch,
+            LinkError::VersionMismatch { .. } => &mut rejected.version_mismatch,
             LinkError::Malformed(_) => &mut rejected.malformed_message,
             LinkError::ConnectionRefused
             | LinkError::Closed
@@ -130,22 +131,27 @@ impl LinkContext {
         }
     }
 
-    /// Exchanges protocol versions and lease durations on a new connection.
+    /// Exchanges formats and lease durations on a new connection.
     ///
     /// # Errors
-    /// Fails if the versions are incompatible, the connection closes, or the peer does not respond
+    /// Fails if no format is common to both, the connection closes, or the peer does not respond
     /// within one lease period.
     pub async fn handshake(
         &self,
         mut stream: Box<dyn ByteStream>,
     ) -> Result<EstablishedStream, LinkError> {
         let exchange = async {
+            let own = self.formats;
             let lease_ms = u32::try_from(self.lease.as_millis()).unwrap_or(u32::MAX);
-            stream.write_all([VERSION, lease_ms].map(u32::to_be_bytes).as_flattened()).await?;
+            let greeting = [[0, own.oldest, 0, own.newest], lease_ms.to_be_bytes()];
+            stream.write_all(greeting.as_flattened()).await?;
             stream.flush().await?;
-            let version = stream.read_u32().await?;
-            if version.abs_diff(VERSION) > 1 {
-                return Err(LinkError::VersionMismatch(version));
+
+            let [oldest, newest] = [stream.read_u16().await?, stream.read_u16().await?]
+                .map(|format| u8::try_from(format).unwrap_or(u8::MAX));
+            let peer = FormatRange { oldest, newest };
+            if !own.overlaps(peer) {
+                return Err(LinkError::VersionMismatch { peer, own });
             }
             let lease = Duration::from_millis(stream.read_u32().await?.into());
             Ok(EstablishedStream { stream, idle_timeout: lease.max(self.lease) })
@@ -154,7 +160,7 @@ impl LinkContext {
     }
 }
 
-/// A connection to another node after the two have exchanged protocol versions and agreed on an
+/// A connection to another node after the two have exchanged their formats and agreed on an
 /// idle timeout.
 pub struct EstablishedStream {
     stream: Box<dyn ByteStream>,

@@ -1,10 +1,9 @@
 //! The wire protocol between nodes. The node that opens a connection sends requests, and the other
 //! node replies.
 //!
-//! Messages are MessagePack with named fields, and readers ignore unknown fields, so the next
-//! protocol version may add fields that have defaults. It must read everything that this version
-//! writes, and may send new message kinds only to nodes of its own version.
-//! `tests/fuzz/corpus/link` contains messages as encoded by this version.
+//! Messages are MessagePack with named fields, and readers ignore unknown fields, so a later
+//! version may add fields that have defaults. It must read everything that this version writes. A new
+//! variant belongs to a [`Feature`](weir_policy::formats::Feature), and is sent only once that is in use.
 
 use std::io::{self, Write};
 use std::sync::Arc;
@@ -37,8 +36,6 @@ use weir_telemetry::LatencyCounts;
 use crate::chunk::{MAX_CHUNK_BYTES, MessageError};
 use crate::validator_message::{ValidatorReply, ValidatorRequest};
 
-/// The cluster protocol version. Two nodes are compatible if their versions differ by at most one.
-pub const VERSION: u32 = 13;
 /// Maximum nesting depth accepted when decoding a MessagePack message from another node. It is
 /// above the depth of any valid message.
 const MAX_DEPTH: usize = 32;

@@ -42,6 +42,7 @@ impl Simulation {
         }));
 
         store.check_names(findings);
+        store.check_features(findings);
         let is_rolled_back = |session| store.is_rolled_back(session);
         check_reports(&records, is_rolled_back, &store.stopped_epochs(), findings);
         for loss in store.owner_losses() {

@@ -5,6 +5,7 @@ use std::time::Duration;
 use rand::SeedableRng;
 use rand_chacha::ChaCha8Rng;
 use tokio::runtime::Runtime;
+use weir_policy::formats::{FORMATS, FormatRange};
 use weir_policy::ids::{NodeId, SessionId};
 use weir_protocol::values::timestamp::Timestamp;
 use weir_runtime::clock::Clock;
@@ -49,8 +50,8 @@ impl ReplicatedStore for Simulated {
         Self { store, clock, runtime: timeline.runtime().unwrap() }
     }
 
-    fn open(&mut self, node: u16) -> Box<dyn SessionLog> {
-        Box::new(self.store.mount(NodeId(node)))
+    fn open(&mut self, node: u16, formats: FormatRange) -> Box<dyn SessionLog> {
+        Box::new(self.store.mount(NodeId(node)).with_formats(formats))
     }
 
     fn stall_replica(&mut self) {
@@ -86,7 +87,7 @@ ownership_tests!(Simulated);
 #[test]
 fn simulated_store_satisfies_storage_contract() {
     let mut store = Simulated::start(1);
-    check_contract(1 << 10, || store.open(0));
+    check_contract(1 << 10, || store.open(0, FORMATS));
 }
 
 #[test]
@@ -102,7 +103,7 @@ fn simulated_store_satisfies_feed_log_contract() {
 fn unreplicated_feed_update_is_in_doubt_if_writes_wait_for_replicas() {
     for replicas in [0, 1] {
         let mut simulated = Simulated::start(replicas);
-        let mut log = simulated.open(0).feeds(&simulated.clock, HOUR);
+        let mut log = simulated.open(0, FORMATS).feeds(&simulated.clock, HOUR);
         let prices = feed("a", "prices");
         let head = log.append(&prices, vec![entry(1, 5)], NO_LIMIT).unwrap().head;
 
@@ -117,7 +118,7 @@ fn unreplicated_feed_update_is_in_doubt_if_writes_wait_for_replicas() {
 #[test]
 fn former_primary_stays_writable_until_the_partition_heals() {
     let mut simulated = Simulated::start(0);
-    let [mut isolated, mut other] = [0, 1].map(|node| simulated.open(node));
+    let [mut isolated, mut other] = [0, 1].map(|node| simulated.open(node, FORMATS));
     let session = SessionId::from_random_bits(1);
 
     simulated.store.isolate_primary(NodeId(0)).unwrap();

@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use rustix::process::Signal;
 use serde_json::Value;
+use weir_policy::formats::FORMATS;
 use weir_policy::ids::PublicKey;
 use weir_runtime::config::NodeConfig;
 use weir_store::SessionLog;
@@ -111,6 +112,7 @@ impl Owner {
             run: 1,
             lease: LEASE,
             key,
+            formats: FORMATS,
         };
         let time_to_live = Duration::from_secs(3_600);
         let copies = self.redis.recovery_dir();

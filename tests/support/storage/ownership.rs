@@ -7,6 +7,7 @@ use std::ops::{Deref, DerefMut};
 
 use weir_policy::access::Tenant;
 use weir_policy::durability::epoch_start;
+use weir_policy::formats::{FORMATS, FormatRange};
 use weir_policy::ids::{SessionId, SessionName, SystemVersion};
 use weir_policy::names::{Binding, NameChange, NameKey};
 use weir_store::{
@@ -20,8 +21,8 @@ use super::{ALLOW_TAKEOVER, NO_TAKEOVER, checkpoint_write, update_write, write_e
 pub(crate) trait ReplicatedStore {
     /// Starts a store whose writes wait for so many `replicas`.
     fn start(replicas: u8) -> Self;
-    /// Connects a new process of `node`.
-    fn open(&mut self, node: u16) -> Box<dyn SessionLog>;
+    /// Connects a new process of `node`, whose version has `formats`.
+    fn open(&mut self, node: u16, formats: FormatRange) -> Box<dyn SessionLog>;
     /// Lets the replica catch up, and then makes it miss all further writes.
     fn stall_replica(&mut self);
     /// Ends the stall, and waits until the replica is connected.
@@ -58,7 +59,9 @@ macro_rules! ownership_tests {
             marker_fences_a_first_checkpoint_and_spares_a_stored_session,
             marker_of_a_missing_session_does_not_hide_its_loss,
             full_store_permits_takeovers_confirmations_and_deletions,
-            names_of_deleted_and_missing_sessions_are_not_listed
+            names_of_deleted_and_missing_sessions_are_not_listed,
+            format_rises_only_without_an_earlier_node_and_then_keeps_it_out,
+            raised_format_counts_only_once_it_survives_a_failover
         );
     };
     ($store:ty: $($test:ident),+) => {
@@ -103,7 +106,11 @@ struct Member {
 
 impl Member {
     fn join(store: &mut impl ReplicatedStore, node: u16) -> Self {
-        let mut storage = store.open(node);
+        Self::join_with(store, node, FORMATS)
+    }
+
+    fn join_with(store: &mut impl ReplicatedStore, node: u16, formats: FormatRange) -> Self {
+        let mut storage = store.open(node, formats);
         let mut leases = storage.cluster().unwrap().take_leases().unwrap();
         let contact = leases.renew().unwrap().local.contact();
         Self { storage, leases, contact }
@@ -262,7 +269,7 @@ pub(crate) fn lease_is_revoked_only_if_its_key_matches<S: ReplicatedStore>() {
     let current = Member::join(&mut store, 1);
 
     other.revoke(&former);
-    assert_eq!(other.leases.renew().unwrap().peers[0].key, Some(current.contact.key));
+    assert_eq!(other.leases.renew().unwrap().peers[0].key, current.contact.key);
     other.revoke(&current);
     assert!(other.leases.renew().unwrap().peers.is_empty());
 }
@@ -552,4 +559,48 @@ pub(crate) fn names_of_deleted_and_missing_sessions_are_not_listed<S: Replicated
     // The listing has left the name of the session that was still being created.
     assert_eq!(first.write(checkpoint_write(created, 0)), None);
     assert_eq!(listed(), [created]);
+}
+
+/// The formats of the next version, which works with this one.
+const NEXT_VERSION: FormatRange = FormatRange { newest: FORMATS.newest + 1, ..FORMATS };
+
+pub(crate) fn format_rises_only_without_an_earlier_node_and_then_keeps_it_out<
+    S: ReplicatedStore,
+>() {
+    let mut store = S::start(1);
+    let mut earlier = Member::join(&mut store, 1);
+    let mut later = Member::join_with(&mut store, 2, NEXT_VERSION);
+    let next = NEXT_VERSION.newest;
+
+    let renewal = earlier.leases.renew().unwrap();
+    assert_eq!((renewal.required_format, renewal.peers[0].formats), (FORMATS.oldest, NEXT_VERSION));
+    assert_eq!(later.require_format(next), Ok(FORMATS.oldest));
+
+    // While no feature is used, a node of the earlier version can lose its lease and return.
+    later.revoke(&earlier);
+    earlier.leases.renew().unwrap();
+    assert_eq!(later.require_format(next), Ok(FORMATS.oldest));
+
+    later.revoke(&earlier);
+    store.fill();
+    assert_eq!(later.require_format(next), Ok(next));
+    assert_eq!(later.require_format(FORMATS.oldest), Ok(next));
+    assert!(earlier.leases.renew().is_err());
+    let renewal = later.leases.renew().unwrap();
+    assert_eq!((renewal.required_format, renewal.peers), (next, vec![]));
+}
+
+pub(crate) fn raised_format_counts_only_once_it_survives_a_failover<S: ReplicatedStore>() {
+    let mut store = S::start(1);
+    let mut later = Member::join_with(&mut store, 1, NEXT_VERSION);
+    let next = NEXT_VERSION.newest;
+
+    store.stall_replica();
+    // The second attempt finds the format raised, but only on the primary.
+    assert!(later.require_format(next).is_err() && later.require_format(next).is_err());
+
+    store.resume_replica();
+    assert_eq!(later.require_format(next), Ok(next));
+    store.fail_over();
+    assert_eq!(later.leases.renew().unwrap().required_format, next);
 }

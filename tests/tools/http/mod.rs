@@ -21,6 +21,7 @@ mod recording;
 mod replacements;
 mod reports;
 mod request_memory;
+mod rolling_upgrades;
 mod specification;
 pub(crate) mod swarm;
 mod tenants;

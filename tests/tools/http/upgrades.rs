@@ -6,8 +6,8 @@ use std::net::SocketAddr;
 use std::process::Command;
 
 use serde_json::json;
+use weir_policy::formats;
 use weir_policy::ids::SessionId;
-use weir_store::layout::{FOLDER_LAYOUTS, REDIS_LAYOUTS};
 
 use crate::http::swarm::node::{LONG_LEASE, Node, reserve_port};
 use crate::support::http::client::{get, post_json, request};
@@ -76,7 +76,7 @@ fn upgrade_waits_for_the_lease_of_an_earlier_node_that_does_not_respond() {
 
     redis.command(&["HDEL", "weir:{nodes}", &silent.to_string()]);
     next(&mut log, "store", &[]);
-    assert_eq!(redis.command(&["GET", "weir:format"]).trim(), REDIS_LAYOUTS.current().to_string());
+    assert_eq!(redis.command(&["GET", "weir:format"]).trim(), formats::FORMATS.oldest.to_string());
 }
 
 #[test]
@@ -119,7 +119,7 @@ fn server_marks_its_store_and_refuses_one_of_another_format() {
     };
 
     serve();
-    assert_eq!(formats(), [REDIS_LAYOUTS.current(), FOLDER_LAYOUTS.current()]);
+    assert_eq!(formats(), [weir_policy::formats::FORMATS.oldest; 2]);
 
     let next = "200";
     redis.command(&["FLUSHALL"]);

@@ -8,6 +8,7 @@ use bytes::BytesMut;
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use weir_policy::access::Caller;
+use weir_policy::formats::{FORMATS, FormatRange};
 use weir_policy::ids::{PublicKey, SessionId};
 use weir_protocol::stream::follow::Follow;
 use weir_runtime::links::tls::TlsLinks;
@@ -18,7 +19,7 @@ use weir_store::Cluster;
 use weir_store::redis::{NodeIdentity, RedisStorage};
 use weir_swarm::chunk::{ChunkKind, ChunkReader, MAX_CHUNK_BYTES, MAX_MESSAGE_BYTES, write_chunk};
 use weir_swarm::message::{
-    CallId, Message, Operation, Reply, Request, Response, SessionRequest, Subscription, VERSION,
+    CallId, Message, Operation, Reply, Request, Response, SessionRequest, Subscription,
 };
 
 use crate::support::http::client::{get, post_json};
@@ -63,6 +64,7 @@ impl Fixture {
             run: 1,
             lease: hour,
             key: peer.key(),
+            formats: FORMATS,
         };
         let mut storage =
             RedisStorage::open(&redis.address(), hour, identity, redis.recovery_dir()).unwrap();
@@ -72,14 +74,15 @@ impl Fixture {
         Self { node, node_key: node_lease.key, peer, redis }
     }
 
-    /// Connects as `peer` with the given protocol version. Returns `None` if the node closes the
-    /// connection before sending its own version.
-    async fn connect(&self, peer: &TlsLinks, version: u32) -> Option<PeerConnection> {
+    /// Connects as `peer` with the given formats. Returns `None` if the node closes the
+    /// connection before sending its own.
+    async fn connect(&self, peer: &TlsLinks, formats: FormatRange) -> Option<PeerConnection> {
         let mut stream = peer.connect(self.node.address, self.node_key).await.unwrap();
-        // The version is the upper half of the first eight bytes that each side sends.
-        stream.write_u64(u64::from(version) << 32).await.ok()?;
+        // The formats are the upper half of the first eight bytes that each side sends.
+        let encode = |FormatRange { oldest, newest }| u64::from(oldest) << 16 | u64::from(newest);
+        stream.write_u64(encode(formats) << 32).await.ok()?;
         stream.flush().await.ok()?;
-        assert_eq!(stream.read_u64().await.ok()? >> 32, u64::from(VERSION));
+        assert_eq!(stream.read_u64().await.ok()? >> 32, encode(FORMATS));
         Some(PeerConnection {
             stream,
             reader: ChunkReader::new(MAX_MESSAGE_BYTES),
@@ -88,7 +91,7 @@ impl Fixture {
     }
 
     async fn link(&self) -> PeerConnection {
-        self.connect(&self.peer, VERSION).await.unwrap()
+        self.connect(&self.peer, FORMATS).await.unwrap()
     }
 
     /// Waits until the node has rejected `count` links for `reason`.
@@ -169,36 +172,39 @@ fn send_update(node: &Process, session: SessionId) {
 #[tokio::test]
 async fn peer_with_unknown_key_is_rejected_and_counted() {
     let fixture = Fixture::start("10s");
-    assert!(fixture.connect(&TlsLinks::generate(), VERSION).await.is_none());
+    assert!(fixture.connect(&TlsLinks::generate(), FORMATS).await.is_none());
     fixture.wait_for_rejections("unknown_key", 1);
-    assert!(fixture.connect(&fixture.peer, VERSION).await.is_some());
+    assert!(fixture.connect(&fixture.peer, FORMATS).await.is_some());
 }
 
 #[tokio::test]
-async fn only_adjacent_protocol_versions_are_accepted() {
+async fn only_peers_with_a_common_format_are_accepted() {
     let mut fixture = Fixture::start("10s");
     let mut extended: Value =
         serde_json::to_value(request_message(7, Operation::GetCapacity)).unwrap();
     extended["Request"][1]["added_later"] = json!([{ "any": "thing" }]);
 
-    for version in [VERSION - 1, VERSION + 1, VERSION + 2] {
-        let mut link = fixture.connect(&fixture.peer, version).await.unwrap();
+    let FormatRange { oldest, newest } = FORMATS;
+    let cases = [
+        (oldest - 1, oldest, true),
+        (newest, newest + 1, true),
+        (oldest - 2, newest + 2, true),
+        (newest + 1, newest + 2, false),
+        (oldest - 2, oldest - 1, false),
+    ];
+    for (oldest, newest, is_accepted) in cases {
+        let formats = FormatRange { oldest, newest };
+        let mut link = fixture.connect(&fixture.peer, formats).await.unwrap();
         link.write(&chunk(&rmp_serde::to_vec(&extended).unwrap())).await;
-        assert_eq!(
-            matches!(link.reply().await, Some((7, Ok(Response::FreeCapacity(_))))),
-            version != VERSION + 2
-        );
+        let is_served = matches!(link.reply().await, Some((7, Ok(Response::FreeCapacity(_)))));
+        assert_eq!(is_served, is_accepted, "{formats}");
     }
 
-    fixture.wait_for_rejections("version_mismatch", 1);
+    fixture.wait_for_rejections("version_mismatch", 2);
     let mut log = std::io::BufRead::lines(fixture.node.stderr()).map(Result::unwrap);
     let message = log.find(|line| line.contains("link_rejected")).unwrap();
-    assert!(
-        [VERSION, VERSION + 2]
-            .iter()
-            .all(|version| message.contains(&format!("version {version}"))),
-        "{message}"
-    );
+    let later = FormatRange { oldest: newest + 1, newest: newest + 2 };
+    assert!([FORMATS, later].iter().all(|range| message.contains(&range.to_string())), "{message}");
 }
 
 #[tokio::test]

@@ -11,6 +11,7 @@ use std::time::Duration;
 use serde_json::Value;
 use weir_http::server::{HttpConfig, RunningServer, bind, serve_on_socket};
 use weir_node::{NewSession, Node, NodeParts, OpenedSession};
+use weir_policy::formats::FORMATS;
 use weir_policy::ids::{FrameSequence, SessionId};
 use weir_policy::publish_interval::UpdateEvery;
 use weir_protocol::stream::follow::Follow;
@@ -139,6 +140,7 @@ fn start_real_node(redis: &Redis) -> (Node, RunningServer) {
         host: String::new(),
         run: 1,
         key: links.key(),
+        formats: FORMATS,
         lease: Duration::from_secs(10),
     };
     let storage = Box::new(

@@ -11,6 +11,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use weir_policy::access::Tenant;
+use weir_policy::formats::FORMATS;
 use weir_policy::ids::{PublicKey, SessionId, SessionName, SystemVersion};
 use weir_policy::names::{Binding, NameChange, NameKey, NameTable};
 use weir_runtime::clock::Clock;
@@ -46,6 +47,7 @@ fn identity(port: u16, run: u64) -> NodeIdentity {
         host: "test".to_owned(),
         run,
         lease: LEASE,
+        formats: FORMATS,
     }
 }
 
@@ -186,7 +188,9 @@ fn write_to_a_redis_cluster_waits_for_the_replicas_of_its_primary() {
     assert!(error.to_string().contains("`?replicas=1`") && !error.is_partitioned(), "{error}");
 
     let url = format!("{}?replicas=1", servers[0].address());
-    let mut storage = try_open(&url, identity(1, 1)).unwrap();
+    // The first renewal waits for the replica for a part of the lease.
+    let identity = NodeIdentity { lease: Duration::from_secs(45), ..identity(1, 1) };
+    let mut storage = try_open(&url, identity).unwrap();
 
     // Only the second primary, which has the leases, has a replica.
     for is_replicated in [true, false] {

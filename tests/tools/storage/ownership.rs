@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use weir_policy::formats::FormatRange;
 use weir_store::SessionLog;
 use weir_store::redis::NodeIdentity;
 
@@ -29,9 +30,9 @@ impl ReplicatedStore for Replicated {
         Self { primary, replica, replicas, url, processes: 0 }
     }
 
-    fn open(&mut self, node: u16) -> Box<dyn SessionLog> {
+    fn open(&mut self, node: u16, formats: FormatRange) -> Box<dyn SessionLog> {
         self.processes += 1;
-        let identity = NodeIdentity { lease: LEASE, ..identity(node, self.processes) };
+        let identity = NodeIdentity { lease: LEASE, formats, ..identity(node, self.processes) };
         Box::new(try_open(&self.url, identity).unwrap())
     }
 

@@ -63,6 +63,7 @@ impl Node {
         if stream.live || stream.name.is_some() {
             self.check_writable(None)?;
         }
+        self.use_features_of_session(&solver).await?;
 
         let connect =
             |socket| self.subscriber_channel(&socket, self.reserve_for_follow(&stream.follow())?);

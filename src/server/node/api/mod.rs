@@ -6,6 +6,7 @@ pub(crate) mod backup;
 pub(crate) mod consistency;
 pub(crate) mod creation;
 pub(crate) mod damage;
+pub(crate) mod features;
 pub(crate) mod link_holders;
 pub(crate) mod lookup;
 pub(crate) mod monitoring;

@@ -111,7 +111,9 @@ impl Node {
         let (report, mut latencies) = self.report().await?;
         let own = self.membership().map(|membership| membership.own);
         let standalone_name = || self.telemetry().map_or("", Telemetry::instance).to_owned();
+        let store = self.inner.store.as_ref().filter(|_| own.is_some());
         let mut nodes = vec![ClusterNode {
+            formats: own.as_ref().map(|own| own.formats),
             address: own.as_ref().map(|own| own.address.to_string()),
             name: own.map_or_else(standalone_name, |own| own.name),
             host: uname().nodename().to_string_lossy().into_owned(),
@@ -127,6 +129,7 @@ impl Node {
                 name: peer.name,
                 address,
                 host: peer.host,
+                formats: Some(peer.formats),
                 is_self: false,
                 report,
             });
@@ -138,6 +141,7 @@ impl Node {
         Ok(ClusterStatus {
             nodes,
             departed_nodes: self.departed_nodes(),
+            store_format: store.map(|store| store.health.required_format()),
             quorum: (!validators.is_empty()).then(|| quorum_size(validators.len())),
             validators,
             latency_window_ms: LATENCY_WINDOW.as_millis() as u64,

@@ -53,6 +53,7 @@ impl Node {
         updates: Vec<SourcedUpdate>,
     ) -> Result<FeedReceipt, NodeError> {
         self.require(Permission::Change)?;
+        self.use_features_of_updates(&updates).await?;
         self.as_server().hold_unknown_followers().await?;
 
         let feed = self.feed_id(feed);

@@ -134,7 +134,7 @@ impl Relay {
         lease: Duration,
     ) -> Option<Arc<Self>> {
         let links = environment.links.clone()?;
-        let link_context = Arc::new(LinkContext::new(environment.clone(), lease));
+        let link_context = Arc::new(LinkContext::new(environment.clone(), lease, config.formats));
         let spawner = Spawner(placement.executor().start(|_| TaskHost));
         let health = Arc::clone(&store.health);
         let has_lease = Box::new(move |key| health.find_peer(|peer| peer.key == key).is_some());

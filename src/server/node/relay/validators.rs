@@ -108,7 +108,7 @@ impl Relay {
     pub(super) fn sign_identity(&self) -> Option<ValidatorSignature> {
         let registry = self.validator_registry.as_ref()?;
         let own = self.store.health.membership()?.own;
-        Some(registry.keys.signer.as_ref()?.sign(&registry.identity_message(own.key?)))
+        Some(registry.keys.signer.as_ref()?.sign(&registry.identity_message(own.key)))
     }
 
     /// Sends a request to this node's own validator. Returns `None` if there is none.

@@ -259,6 +259,9 @@ problem_kinds! {
         "The node could not renew its lease in Redis, so its copy of the session may be stale. No \
          update was applied. Retry, preferably on another node. If all nodes return this error, \
          Redis is down.";
+    UpgradeIncomplete, "upgrade-incomplete", 409, Rejected, "Upgrade incomplete":
+        "The request needs a feature that some nodes of the cluster lack, because they run an earlier \
+         version of weir. Nothing was created or applied. Send it again when all nodes are upgraded.";
     NotCertified, "not-certified", 409, Rejected, "Session not certified":
         "Certification is not enabled for this session. Open the session with `swarm_enabled`, on \
          a server that was started with `--validators`.";

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use weir_policy::formats::FormatRange;
 
 use crate::status::HealthStatus;
 use crate::values::timestamp::Timestamp;
@@ -16,6 +17,10 @@ pub struct ClusterStatus {
     pub nodes: Vec<ClusterNode>,
     /// The nodes that have stopped or failed within the last hour, most recent first.
     pub departed_nodes: Vec<DepartedNode>,
+    /// The format that a node must support to join. It rises when a feature of a later format is first
+    /// used. Absent for a standalone server.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub store_format: Option<u8>,
     pub validators: Vec<ValidatorStatus>,
     /// Number of validators that must sign a certificate. Absent without validators.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -34,6 +39,9 @@ pub struct ClusterNode {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub address: Option<String>,
     pub host: String,
+    /// The store formats that the node's version supports. Absent for a standalone server.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub formats: Option<FormatRange>,
     /// Whether this is the responding node.
     pub is_self: bool,
     /// Absent if the node did not respond.

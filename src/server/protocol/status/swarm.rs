@@ -34,7 +34,7 @@ pub struct SwarmStatus {
 pub struct RejectedLinks {
     /// Connections rejected because the peer's key does not appear in any node's lease.
     pub unknown_key: u64,
-    /// Connections rejected because the peer uses an unsupported protocol version.
+    /// Connections rejected because the peer supports none of this node's formats.
     pub version_mismatch: u64,
     /// Connections rejected because a message was too long or could not be decoded.
     pub malformed_message: u64,

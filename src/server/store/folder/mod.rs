@@ -36,12 +36,13 @@ use entry::Replay;
 use journal::Journal;
 use sessions::Sessions;
 use weir_policy::access::Tenant;
+use weir_policy::formats::FORMATS;
 use weir_policy::ids::SessionId;
 use weir_policy::roster::{Roster, RosterChange};
 use weir_protocol::storage::record::{RecordError, roster_from_bytes, roster_to_bytes};
 
 use crate::feed_log::FeedLog;
-use crate::layout::FOLDER_LAYOUTS;
+use crate::layout::check_mark;
 use crate::local_feeds::LocalFeeds;
 use crate::{
     AcquireOutcome, Cluster, SessionLog, SharedSecret, StorageError, StorageWrite, StoredSession,
@@ -61,6 +62,8 @@ pub struct FolderStorage {
     disk: Disk,
     /// Whether the folder states its format version. That of the feeds, inside a store, does not.
     has_format_file: bool,
+    /// The format with which a new or an earlier folder is marked.
+    required_format: u8,
     /// `None` while the store is closed. The next call reopens it. It is dropped before `lock`.
     sessions: Option<Sessions>,
     lock: Option<LockedFile>,
@@ -94,7 +97,13 @@ impl FolderStorage {
     }
 
     fn closed(disk: Disk) -> Self {
-        Self { disk, has_format_file: true, sessions: None, lock: None }
+        Self {
+            disk,
+            has_format_file: true,
+            required_format: FORMATS.oldest,
+            sessions: None,
+            lock: None,
+        }
     }
 
     /// Opens the store if it is closed, or if its folder or its journal has been replaced.
@@ -153,21 +162,21 @@ impl FolderStorage {
         Ok(lock)
     }
 
-    /// Brings the locked folder to the current layout. Replacing its mark is the step that commits that.
+    /// Brings the locked folder to the required format. Replacing its mark is the step that commits that.
     fn upgrade(&self) -> Result<(), StorageError> {
         match self.layout()? {
-            Some(layout) if layout == FOLDER_LAYOUTS.current() => return Ok(()),
+            Some(layout) if layout >= self.required_format => return Ok(()),
             Some(layout_12::LAYOUT) => layout_12::copy_into_journals(&self.disk)?,
             Some(_) | None => {}
         }
-        let mark = format!("{}\n", FOLDER_LAYOUTS.current());
+        let mark = format!("{}\n", self.required_format);
         self.disk.replace(FORMAT, mark.as_bytes()).map_err(StorageError::new)
     }
 
     /// Returns the layout of the folder, or `None` if it is new. Fails for one that cannot be opened.
     fn layout(&self) -> Result<Option<u8>, StorageError> {
         match std::fs::read_to_string(self.disk.path(FORMAT)) {
-            Ok(found) => return FOLDER_LAYOUTS.check(&found).map(Some),
+            Ok(found) => return check_mark(&found).map(Some),
             Err(error) if error.kind() == ErrorKind::NotFound => {}
             Err(error) => return Err(StorageError::new(error)),
         }
@@ -275,6 +284,13 @@ impl SessionLog for FolderStorage {
         Box::new(feeds)
     }
 
+    fn require_format(&mut self, format: u8) -> Result<u8, StorageError> {
+        self.ensure_open()?;
+        self.required_format = self.required_format.max(format);
+        self.upgrade()?;
+        Ok(self.required_format)
+    }
+
     fn cluster(&mut self) -> Option<&mut dyn Cluster> {
         None
     }
@@ -316,6 +332,21 @@ mod tests {
         let secret = std::fs::metadata(folder.path().join("secret")).unwrap();
         assert_eq!(secret.mode() & 0o777, 0o600);
         assert_eq!(storage.sessions(), Ok(vec![]));
+    }
+
+    #[test]
+    fn folder_that_requires_a_later_format_keeps_this_version_out() {
+        let folder = tempfile::tempdir().unwrap();
+        let mark = || std::fs::read_to_string(folder.path().join(FORMAT)).unwrap();
+        let next = FORMATS.newest + 1;
+        let mut storage = FolderStorage::open(folder.path()).unwrap();
+        assert_eq!(mark(), format!("{}\n", FORMATS.oldest));
+
+        assert_eq!(storage.require_format(next), Ok(next));
+        drop(storage);
+
+        assert!(FolderStorage::open(folder.path()).is_err());
+        assert_eq!(mark(), format!("{next}\n"));
     }
 
     #[test]

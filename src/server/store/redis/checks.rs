@@ -5,51 +5,61 @@ use std::net::{SocketAddr, TcpStream};
 use std::time::Duration;
 
 use ::redis::{Cmd, cmd};
+use weir_policy::formats::{FORMATS, FormatRange};
 
 use super::connection::{RedisConnection, parse_reply, script};
 use super::leases::Nodes;
 use super::scripts::FORMAT;
 use crate::StorageError;
-use crate::layout::REDIS_LAYOUTS;
+use crate::layout::{check_mark, check_required_format};
 
 const FORMAT_KEY: &str = "weir:format";
 
 /// Timeout for probing whether another server is running at this node's address.
 const HEALTH_CHECK_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// Fails if the store has a layout that this version cannot open. Writes nothing.
-pub(super) fn check_format_known(connection: &mut RedisConnection) -> Result<(), StorageError> {
+/// Fails if the store has a format that a node with `formats` cannot open. Writes nothing.
+pub(super) fn check_format_known(
+    connection: &mut RedisConnection,
+    formats: FormatRange,
+) -> Result<(), StorageError> {
     let mark: Option<String> = parse_reply(connection.query(cmd("GET").arg(FORMAT_KEY))?)?;
-    mark.map_or(Ok(()), |mark| REDIS_LAYOUTS.check(&mark).map(drop))
+    mark.as_deref().map(check_mark).transpose()?;
+    let nodes = Nodes::parse(connection.query(&Nodes::read_command()))?;
+    check_required_format(nodes.required_format, formats)
 }
 
 /// Marks the store with the current layout. Fails if this version cannot open it, or if a node of an
 /// earlier version still uses it, which could not take over the sessions of this one.
 pub(super) fn check_store_format(connection: &mut RedisConnection) -> Result<(), StorageError> {
     let mark: String = parse_reply(connection.query(&mark_command(""))?)?;
-    if REDIS_LAYOUTS.check(&mark)? == REDIS_LAYOUTS.current() {
+    if check_mark(&mark)? >= FORMATS.oldest {
         return Ok(());
     }
 
-    check_no_earlier_node(connection)?;
+    check_no_earlier_node(connection, FORMATS)?;
     let mark: String = parse_reply(connection.query(&mark_command(&mark))?)?;
-    REDIS_LAYOUTS.check(&mark).map(drop)
+    check_mark(&mark).map(drop)
 }
 
-/// Fails while a node of layout 12 or 16 holds a lease.
+/// Fails while a node holds a lease whose formats are all older than `formats`.
 ///
 /// # Errors
 /// [`StorageError::Partitioned`] if that node does not respond, because its lease may be about to expire.
-pub(super) fn check_no_earlier_node(connection: &mut RedisConnection) -> Result<(), StorageError> {
+pub(super) fn check_no_earlier_node(
+    connection: &mut RedisConnection,
+    formats: FormatRange,
+) -> Result<(), StorageError> {
     let nodes = Nodes::parse(connection.query(&Nodes::read_command()))?;
     let is_earlier = |address: &&SocketAddr| {
-        nodes.valid(**address).is_some_and(|node| node.lease.layout.is_none())
+        nodes.valid(**address).is_some_and(|node| node.lease.formats.newest < formats.oldest)
     };
     let Some(&address) = nodes.leases.keys().find(is_earlier) else { return Ok(()) };
 
     let reason = format!(
-        "the node at {address} holds a lease, and runs an earlier version of weir; stop all nodes \
-         of that version first"
+        "the node at {address} holds a lease, and runs an earlier version of weir that lacks store \
+         format {}; stop all nodes of that version first",
+        formats.oldest
     );
     if is_reachable(address) {
         Err(StorageError::new(reason))
@@ -60,7 +70,7 @@ pub(super) fn check_no_earlier_node(connection: &mut RedisConnection) -> Result<
 
 fn mark_command(replaced: &str) -> Cmd {
     let mut command = script(&FORMAT, &[FORMAT_KEY.to_owned()]);
-    command.arg(REDIS_LAYOUTS.current()).arg(replaced);
+    command.arg(FORMATS.oldest).arg(replaced);
     command
 }
 

@@ -6,10 +6,10 @@ use std::time::Duration;
 use ::redis::ConnectionAddr;
 use serde::{Deserialize, Serialize};
 use weir_policy::claim::ProcessId;
+use weir_policy::formats::FormatRange;
 use weir_policy::ids::PublicKey;
 
 use super::url::RedisUrl;
-use crate::layout::REDIS_LAYOUTS;
 use crate::{NodeAddress, Peer};
 
 /// What a node publishes about itself in Redis so that other nodes can find it: its address, host
@@ -30,23 +30,29 @@ pub struct NodeIdentity {
     pub lease: Duration,
     /// The public key that authenticates the node's cluster links.
     pub key: PublicKey,
+    pub formats: FormatRange,
 }
 
 /// What a node's lease says about it, as stored in JSON.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Lease {
     pub run: u64,
-    /// Empty in layout 12.
+    /// Empty in format 12.
     #[serde(default)]
     pub name: String,
-    /// The layout that the node writes. Layouts 12 and 16 do not state it.
-    pub layout: Option<u8>,
+    #[serde(default = "unstated_formats")]
+    pub formats: FormatRange,
     pub host: String,
     pub sessions: usize,
     pub lease_ms: u64,
 
     pub is_encrypted: bool,
     pub key: PublicKey,
+}
+
+/// Returns what is known of a node whose lease states no formats.
+fn unstated_formats() -> FormatRange {
+    FormatRange { oldest: 12, newest: 16 }
 }
 
 /// The server process that owns a session in Redis: the node's address and a random ID that changes
@@ -86,7 +92,7 @@ impl NodeIdentity {
         Lease {
             run: self.run,
             name: self.name.clone(),
-            layout: Some(REDIS_LAYOUTS.current()),
+            formats: self.formats,
             host: self.host.clone(),
             sessions,
             lease_ms: self.lease.as_millis() as u64,
@@ -109,6 +115,7 @@ impl Lease {
             sessions: self.sessions,
             lease_remaining,
             key: self.key,
+            formats: self.formats,
         }
     }
 }

@@ -3,7 +3,7 @@
 //!
 //! | key | contents |
 //! |---|---|
-//! | `weir:{nodes}` | hash: `EXPIRY KEY JSON` by node address, and `stops`, which makes all nodes verify their sessions when it changes |
+//! | `weir:{nodes}` | hash: `EXPIRY KEY JSON` by node address; `format`, which a node must support; and `stops`, which makes all nodes verify their sessions when it changes |
 //! | `weir:{nodes}:secret` | the time of its creation, and the secret for signed links |
 //!
 //! Times are on the clock of Redis. An expired lease stays until its node's sessions are taken over.
@@ -20,8 +20,9 @@ use weir_policy::ids::PublicKey;
 use super::connection::{RedisConnection, Reply, parse_reply, script};
 use super::identity::{Lease, NodeIdentity};
 use super::primaries::{MarkerKeys, Primaries, PrimaryChange};
-use super::scripts::{COUNT_STOP, LEASES, SECRET};
+use super::scripts::{COUNT_STOP, LEASES, REQUIRE_FORMAT, SECRET};
 use super::settings::{Safety, SettingsCheck};
+use crate::layout::check_required_format;
 use crate::{LeaseRenewal, LeaseStore, Peer, SharedSecret, StorageError};
 
 const NODES_KEY: &str = "weir:{nodes}";
@@ -47,6 +48,8 @@ pub(crate) struct DatedSecret {
 pub(crate) struct Nodes {
     /// Includes those that have expired.
     pub leases: BTreeMap<SocketAddr, NodeLease>,
+    /// The format that a node must support to get a lease, or 0 before the first one has.
+    pub required_format: u8,
     /// The lease that the command addressed, as it was before.
     previous: Option<NodeLease>,
     /// How often a node has stopped a lost session that another one may be serving.
@@ -92,13 +95,24 @@ impl Nodes {
         script(&COUNT_STOP, &[NODES_KEY.to_owned()])
     }
 
+    /// Returns the command that raises the required format if it can, and responds with the result.
+    pub(crate) fn require_format_command(format: u8) -> Cmd {
+        let mut command = script(&REQUIRE_FORMAT, &[NODES_KEY.to_owned()]);
+        command.arg(format);
+        command
+    }
+
     pub(crate) fn parse(reply: Reply) -> Result<Self, StorageError> {
         let (now_ms, previous, fields): (u64, String, BTreeMap<String, String>) =
             parse_reply(reply?)?;
         let leases = fields.iter().filter_map(|(address, text)| {
             Some((address.parse().ok()?, NodeLease::parse(text, now_ms)?))
         });
+        let required_format = fields.get("format").map_or(Ok(0), |format| format.parse());
+        let invalid =
+            |_| StorageError::new(format!("invalid field `format` in the Redis key `{NODES_KEY}`"));
         Ok(Self {
+            required_format: required_format.map_err(invalid)?,
             leases: leases.collect(),
             previous: NodeLease::parse(&previous, now_ms),
             stops: fields.get("stops").cloned(),
@@ -199,6 +213,7 @@ impl RedisLeases {
     fn try_renew(&mut self) -> Result<LeaseRenewal, StorageError> {
         let lease = self.identity.to_lease(self.published.sessions.load(Ordering::Relaxed));
         let nodes = self.store_lease(&lease)?;
+        check_required_format(nodes.required_format, self.identity.formats)?;
         let change = self.refresh_primaries()?;
         let has_reconnected = self.connects != self.connection.connects;
         self.connects = self.connection.connects;
@@ -218,6 +233,7 @@ impl RedisLeases {
         Ok(LeaseRenewal {
             local: lease.to_peer(self.identity.address, self.identity.lease),
             peers: nodes.peers_of(self.identity.address),
+            required_format: nodes.required_format,
             has_store_changed: has_reconnected || has_new_stop || change != PrimaryChange::None,
             was_held,
             was_erased: change == PrimaryChange::Erasure,

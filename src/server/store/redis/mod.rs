@@ -2,7 +2,7 @@
 //!
 //! | key | contents |
 //! |---|---|
-//! | `weir:format` | the format version of all other keys |
+//! | `weir:format` | the layout of all other keys; see `layout.rs` |
 //! | `weir:session:…` | sessions; see `redis/records.rs` |
 //! | `weir:{nodes}…` | leases and the secret for signed links; see `redis/leases.rs` |
 //! | `weir:owned:ADDRESS` | set: the sessions that a node has written; only a hint |
@@ -49,7 +49,7 @@ use std::time::Duration;
 
 use ::redis::Cmd;
 use checks::{check_address_unused, check_format_known, check_no_earlier_node, check_store_format};
-use connection::RedisConnection;
+use connection::{RedisConnection, parse_reply};
 pub use copies::check_folder as check_recovery_folder;
 use feeds::RedisFeeds;
 pub use identity::NodeIdentity;
@@ -59,6 +59,7 @@ use settings::require_safe_settings;
 pub use url::RedisUrl;
 use weir_policy::access::Tenant;
 use weir_policy::claim::Claim;
+use weir_policy::formats::FORMATS;
 use weir_policy::ids::{SessionId, SessionName};
 use weir_policy::names::{Binding, NameChange, NameKey};
 use weir_policy::roster::{Roster, RosterChange};
@@ -110,8 +111,9 @@ impl RedisStorage {
     ) -> Result<Self, StorageError> {
         let mut connection = RedisConnection::open(RedisUrl::parse(url)?)?;
         // A node that is refused must neither write to a store of a later version, nor upgrade one.
-        check_format_known(&mut connection)?;
+        check_format_known(&mut connection, identity.formats)?;
         let primaries = require_safe_settings(&mut connection)?;
+        check_no_earlier_node(&mut connection, identity.formats)?;
         check_store_format(&mut connection)?;
         check_address_unused(&mut connection, identity.address)?;
 
@@ -140,7 +142,7 @@ impl RedisStorage {
     pub fn check_available(url: &str) -> Result<(), StorageError> {
         let mut connection = RedisConnection::open(RedisUrl::parse(url)?)?;
         require_safe_settings(&mut connection)?;
-        check_no_earlier_node(&mut connection)?;
+        check_no_earlier_node(&mut connection, FORMATS)?;
         connection.write(&Nodes::read_command()).map(drop)
     }
 
@@ -217,6 +219,10 @@ impl SessionLog for RedisStorage {
         let published =
             self.published.secret.get_or_init(|| DatedSecret { secret: secret.into(), created });
         Ok(published.secret.clone())
+    }
+
+    fn require_format(&mut self, format: u8) -> Result<u8, StorageError> {
+        parse_reply(self.connection.write(&Nodes::require_format_command(format))?)
     }
 
     fn cluster(&mut self) -> Option<&mut dyn Cluster> {

@@ -4,7 +4,7 @@ use bytes::BytesMut;
 use weir_swarm::chunk::{ChunkReader, MAX_MESSAGE_BYTES};
 use weir_swarm::message::Message;
 
-/// Length of the handshake (protocol version and lease duration) that precedes the first chunk.
+/// Length of the handshake (formats and lease duration) that precedes the first chunk.
 const HANDSHAKE_BYTES: usize = 8;
 
 /// Reassembles node-to-node messages from the bytes that flow in one direction of a connection,

@@ -28,6 +28,7 @@ impl Cluster for MountedStore {
         Some(Box::new(MountedLeases {
             store,
             writer: self.writer,
+            formats: self.formats,
             run_seen: self.run_seen,
             stops_seen: 0,
         }))

@@ -44,6 +44,8 @@ pub(super) struct Notes {
 
     /// When, where and how a name was separated from its session.
     pub name_errors: Vec<(Moment, NodeId, String)>,
+    /// When a node that lacks a feature has held a lease, with the error if the feature was in use.
+    pub feature_checks: Vec<(Moment, NodeId, Option<String>)>,
 }
 
 /// The state of a session that the store has confirmed to its owner.

@@ -2,8 +2,10 @@
 
 use std::net::SocketAddr;
 
+use weir_policy::formats::FormatRange;
 use weir_policy::ids::{NodeId, PublicKey};
 use weir_runtime::seeded_bug::SeededBug;
+use weir_store::layout::check_required_format;
 use weir_store::{LeaseRenewal, LeaseStore, Peer, StorageError};
 
 use super::connections::Connection;
@@ -14,6 +16,7 @@ use super::{Lease, Store, Writer, node_address, socket_address};
 pub(super) struct MountedLeases {
     pub store: Store,
     pub writer: Writer,
+    pub formats: FormatRange,
     /// The run of the store at the last renewal.
     pub run_seen: u64,
     /// Its count of stopped sessions then.
@@ -38,12 +41,20 @@ impl LeaseStore for MountedLeases {
             return Err(StorageError::new("the renewal timed out"));
         }
         contents.reject_if_full_with(SeededBug::FullStoreRejectsRenewals)?;
+        check_required_format(contents.required_format, self.formats)?;
+        contents.raise_format(self.formats.oldest);
 
         let owned = contents.sessions.values().filter(|entry| entry.owner() == Some(self.writer));
-        let lease = Lease { process, until: now.after(length), sessions: owned.count() };
+        let lease = Lease {
+            process,
+            until: now.after(length),
+            sessions: owned.count(),
+            formats: self.formats,
+        };
         let previous = contents.leases.insert(node, lease);
         contents.log(Undo::Lease(node, previous));
         contents.replicate_authority()?;
+        contents.audit_features();
         if has_data_connection {
             contents.evidence.record_renewal(self.writer, now);
         }
@@ -58,6 +69,7 @@ impl LeaseStore for MountedLeases {
             sessions: lease.sessions,
             lease_remaining: lease.until.since(now),
             key: Writer { node: *node, process: lease.process }.key(),
+            formats: lease.formats,
         };
         let others =
             contents.leases.iter().filter(|(other, lease)| **other != node && lease.until > now);
@@ -66,6 +78,7 @@ impl LeaseStore for MountedLeases {
         Ok(LeaseRenewal {
             local,
             peers,
+            required_format: contents.required_format,
             has_store_changed: previous_run != contents.runs.current
                 || previous_stops != contents.stops,
             was_held,

@@ -17,6 +17,7 @@ mod connections;
 mod damage;
 mod evidence;
 mod feeds;
+mod formats;
 mod leases;
 mod mounted;
 mod names;
@@ -40,6 +41,7 @@ use replication::{LogPosition, Replication};
 use sessions::SessionEntry;
 use weir_policy::access::Tenant;
 use weir_policy::claim::ProcessId;
+use weir_policy::formats::FormatRange;
 use weir_policy::ids::{NodeId, PublicKey, SessionId};
 use weir_policy::names::NameTable;
 use weir_policy::roster::Roster;
@@ -65,6 +67,8 @@ struct Contents {
     lease: Option<Duration>,
     sessions: BTreeMap<SessionId, SessionEntry>,
     leases: BTreeMap<NodeId, Lease>,
+    /// The format that a node must support to get a lease.
+    required_format: u8,
     rosters: BTreeMap<Tenant, Roster>,
     names: NameTable,
     feeds: StoredFeeds,
@@ -103,6 +107,7 @@ struct Lease {
     until: Moment,
     /// Number of sessions that the process owned at the renewal.
     sessions: usize,
+    formats: FormatRange,
 }
 
 /// Identifies a writer to the simulated store by its node and process number, so that writes from
@@ -178,6 +183,7 @@ impl Store {
             lease: is_shared.then_some(plan.lease.0),
             sessions: BTreeMap::new(),
             leases: BTreeMap::new(),
+            required_format: 0,
             rosters: BTreeMap::new(),
             names: NameTable::default(),
             feeds: StoredFeeds::default(),
@@ -228,6 +234,7 @@ impl Store {
         contents.sessions.clear();
         contents.names = NameTable::default();
         contents.leases.clear();
+        contents.required_format = 0;
         contents.rosters.clear();
         contents.feeds = StoredFeeds::default();
         contents.full_until = Moment::default();

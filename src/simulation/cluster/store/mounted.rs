@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use weir_policy::access::Tenant;
+use weir_policy::formats::{FORMATS, FormatRange};
 use weir_policy::ids::{NodeId, PublicKey, SessionId};
 use weir_policy::roster::{Roster, RosterChange};
 use weir_runtime::clock::Clock;
@@ -28,6 +29,7 @@ use crate::cluster::cpu::Cpu;
 pub struct MountedStore {
     pub(super) store: Store,
     pub(super) writer: Writer,
+    pub(super) formats: FormatRange,
     pub(super) claims: Claims,
     /// The run of the store at the last call of `has_reconnected`.
     pub(super) run_seen: u64,
@@ -45,6 +47,7 @@ impl Store {
         MountedStore {
             store: self.clone(),
             writer,
+            formats: FORMATS,
             claims: Claims::new(writer, contents.evidence.clone()),
             run_seen: contents.primary_of(node).runs.current,
             commit_latency: Duration::ZERO,
@@ -57,6 +60,12 @@ impl MountedStore {
     /// Makes commits take the CPU time of the process.
     pub(crate) fn on_cpu(self, cpu: Cpu) -> Self {
         Self { cpu: Some(cpu), ..self }
+    }
+
+    /// Makes the process one of the version with `formats`.
+    #[must_use]
+    pub fn with_formats(self, formats: FormatRange) -> Self {
+        Self { formats, ..self }
     }
 
     /// Returns the public key that identifies this simulated process to other nodes, which read it
@@ -102,6 +111,7 @@ impl MountedStore {
             contents.complete_commits(self.writer.node);
         }
         contents.await_replicas().map_err(fail)?;
+        contents.audit_features();
 
         for ((session, change), outcome) in changes.iter().zip(outcomes) {
             if let Err(error) = self.claims.conclude(contents, *session, change, outcome) {
@@ -241,6 +251,10 @@ impl SessionLog for MountedStore {
         let mut store = self.store.contents();
         let contents = store.connect(self.writer, Connection::Data)?;
         Ok(SharedSecret::from(*contents.secret.get_or_insert(candidate)))
+    }
+
+    fn require_format(&mut self, format: u8) -> Result<u8, StorageError> {
+        self.store.contents().connect(self.writer, Connection::Data)?.require_format(format)
     }
 
     fn cluster(&mut self) -> Option<&mut dyn Cluster> {

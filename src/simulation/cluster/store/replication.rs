@@ -35,6 +35,7 @@ pub(super) struct LogPosition {
 pub(super) enum Undo {
     Names(NameTable),
     Lease(NodeId, Option<Lease>),
+    Format(u8),
     Roster(Tenant, Roster),
     Feeds(StoredFeeds),
 }
@@ -287,6 +288,7 @@ impl Contents {
                 Undo::Names(names) => self.names = names,
                 Undo::Lease(node, Some(lease)) => _ = self.leases.insert(node, lease),
                 Undo::Lease(node, None) => _ = self.leases.remove(&node),
+                Undo::Format(format) => self.required_format = format,
                 Undo::Roster(tenant, roster) => _ = self.rosters.insert(tenant, roster),
             }
         }

@@ -55,7 +55,7 @@ use weir_session::write_queue::WriteQueue;
 use weir_store::{Cluster, SessionLog, StorageError};
 
 use crate::actors::lease::Lease;
-use crate::messages::{ListAllStored, ListPersistent, SessionDeparted, SyncRoster};
+use crate::messages::{ListAllStored, ListPersistent, RequireFormat, SessionDeparted, SyncRoster};
 use crate::name_registry::Names;
 use crate::store_health::StoreHealth;
 
@@ -225,6 +225,21 @@ impl Handler<SyncRoster> for SessionStore {
         let roster = self.storage.roster(&message.tenant, message.change);
         self.store_activity.end();
         roster
+    }
+}
+
+impl Handler<RequireFormat> for SessionStore {
+    type Result = Result<u8, StorageError>;
+
+    fn handle(
+        &mut self,
+        RequireFormat(format): RequireFormat,
+        _: &mut Self::Context,
+    ) -> Self::Result {
+        self.store_activity.begin(self.now());
+        let required = self.storage.require_format(format);
+        self.store_activity.end();
+        required.inspect(|&required| self.health.set_required_format(required))
     }
 }
 

@@ -163,6 +163,7 @@ impl Node {
         session: SessionId,
         updates: Vec<SourcedUpdate>,
     ) -> Result<UpdateVerdicts, NodeError> {
+        self.use_features_of_updates(&updates).await.map_err(|error| self.redact(error))?;
         Ok(response!(self, session, SessionRequest::Update(updates) => Verdicts))
     }
 

@@ -14,6 +14,7 @@ use std::ops::Range;
 
 use serde::{Deserialize, Serialize};
 use weir_policy::digest::DigestInput;
+use weir_policy::formats::Feature;
 use weir_policy::ids::SessionId;
 
 use super::{RECORD_FORMAT, RecordError, earlier};
@@ -32,14 +33,12 @@ const DIGEST_BYTES: usize = 16;
 const PAYLOAD_OFFSET: usize = DIGEST_OFFSET + DIGEST_BYTES;
 const DIGEST: Range<usize> = DIGEST_OFFSET..PAYLOAD_OFFSET;
 
-/// The features that this version understands. No record needs one yet.
-const KNOWN_FEATURES: [&str; 0] = [];
-
 /// What a reader can learn from a record whose body it does not understand.
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct Header<'a> {
-    /// The features without which a reader would misread the body.
+    /// The features without which a reader would misread the body, except those that every reader of
+    /// this record format has.
     #[serde(borrow, skip_serializing_if = "Vec::is_empty")]
     pub requires: Vec<&'a str>,
     /// The session to which the record belongs, if any.
@@ -102,7 +101,7 @@ pub(super) fn decode_record<'a, Body: Deserialize<'a>>(
         rmp_serde::Deserializer::from_read_ref(checked_payload(RECORD_FORMAT, kind, record)?);
 
     let header = Header::deserialize(&mut payload).map_err(RecordError::malformed)?;
-    let is_unknown = |feature: &&&str| !KNOWN_FEATURES.contains(feature);
+    let is_unknown = |name: &&&str| !Feature::ALL.map(Feature::name).contains(name);
     if let Some(feature) = header.requires.iter().find(is_unknown) {
         return Err(RecordError::UnsupportedFeature((*feature).to_owned()));
     }

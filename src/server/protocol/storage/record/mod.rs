@@ -13,9 +13,10 @@
 //!
 //! - A new field is an `Option`, or has `#[serde(default)]`. It needs no new version, because a reader
 //!   ignores the fields that it does not know.
-//! - If a reader that ignores the field would misread the record, the writer lists a feature in the
-//!   header of the records that use it, and adds it to `KNOWN_FEATURES`. The same goes for a new
-//!   variant or method name. Earlier versions then refuse those records, and name the feature.
+//! - If a reader that ignores the field would misread the record, it is a
+//!   [`Feature`](weir_policy::formats::Feature), which the writer lists in the header of the records that
+//!   use it. The same goes for a new variant or method name. Earlier versions then refuse those records,
+//!   and name the feature.
 //! - The name of a field is never reused, and its type never changes.
 
 mod agents;

@@ -25,8 +25,9 @@ scripts! {
 
     COUNT_STOP: "cluster/count_stop.lua";
     FORMAT: "cluster/format.lua";
-    LEASES: "cluster/leases.lua";
+    LEASES: "cluster/nodes.lua", "cluster/leases.lua";
     PRIMARY_MARKER: "cluster/primary_marker.lua";
+    REQUIRE_FORMAT: "cluster/nodes.lua", "cluster/require_format.lua";
     SCAN: "cluster/scan.lua";
     SECRET: "cluster/secret.lua";
     WAIT_MARKER: "cluster/wait_marker.lua";

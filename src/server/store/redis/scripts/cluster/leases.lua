@@ -1,25 +1,26 @@
 -- Renews, ends or forgets the lease of one node, or only reads. Returns the time in milliseconds, that
--- node's lease as it was before, and all leases. Only the clock of Redis decides whether one has expired.
+-- node's lease as it was before, and all fields.
 
-local nodes_key = KEYS[1]
 -- `key` is the public key of the node's process, and `details` is the lease in JSON.
 local action, address, key, duration_ms, details = unpack(ARGV)
 
-local seconds, microseconds = unpack(redis.call('TIME'))
-local now_ms = seconds * 1000 + math.floor(microseconds / 1000)
-
 local before = redis.call('HGET', nodes_key, address or '') or ''
-local stored_expiry_ms, stored_key, stored_details = before:match('^(%d+) (%x+) (.*)')
+local stored_expiry_ms, stored_key, stored_details = parse_lease(before)
 
 local function store(expiry_ms, lease_details)
-  -- A full Redis rejects a script's first write if that can take memory, but no later one. Leases must
-  -- work then, because a node without one could not delete sessions to make room.
-  redis.call('HDEL', nodes_key, address)
-  redis.call('HSET', nodes_key, address, string.format('%.0f %s %s', expiry_ms, key, lease_details))
+  set_field(address, string.format('%.0f %s %s', expiry_ms, key, lease_details))
 end
 
 if action == 'renew' then
-  store(now_ms + duration_ms, details)
+  local formats = cjson.decode(details).formats
+  -- A node that is refused learns that from the required format among the fields.
+  if formats.newest >= required_format then
+    store(now_ms + duration_ms, details)
+  end
+  -- A node uses the features of its oldest format without asking.
+  if formats.oldest > required_format then
+    set_field('format', formats.oldest)
+  end
 elseif action == 'end' and stored_key == key then
   -- A node ends the lease of a peer whose port refuses connections. That peer may have restarted meanwhile,
   -- and its new lease has another key. An ended lease stays, so that the peer's sessions are found.

@@ -1,0 +1,69 @@
+//! The gate that a request passes before it uses a feature. `weir_policy::formats` has the rules.
+//!
+//! The node that the client has reached asks, and not the session's owner, because an owner of an earlier
+//! version could not even decode the relayed request.
+
+use weir_policy::access::Permission;
+use weir_policy::formats::Feature;
+use weir_runtime::seeded_bug::SeededBug;
+use weir_session::error::NodeError;
+use weir_session::solve::{SourcedUpdate, UpdateContent};
+use weir_solver::Solver;
+
+use crate::Node;
+use crate::messages::RequireFormat;
+
+impl Node {
+    /// Enables the features that a new session needs.
+    pub(crate) async fn use_features_of_session(&self, solver: &Solver) -> Result<(), NodeError> {
+        if solver.network().is_some() { self.use_feature(Feature::Networks).await } else { Ok(()) }
+    }
+
+    /// Enables the features that any of `updates` needs.
+    pub(crate) async fn use_features_of_updates(
+        &self,
+        updates: &[SourcedUpdate],
+    ) -> Result<(), NodeError> {
+        if updates.iter().any(needs_networks) {
+            // A caller that may not update must not end the way back either.
+            self.require(Permission::Change)?;
+            self.use_feature(Feature::Networks).await?;
+        }
+        Ok(())
+    }
+
+    /// Makes the store require the format of `feature`. Only the first use waits for the store.
+    ///
+    /// # Errors
+    /// [`NodeError::UpgradeIncomplete`] while a node lacks that format; [`NodeError::Store`].
+    async fn use_feature(&self, feature: Feature) -> Result<(), NodeError> {
+        let format = feature.format();
+        let own = self.inner.formats;
+        let incomplete = || NodeError::UpgradeIncomplete { feature: feature.name().into(), format };
+        if format > own.newest {
+            return Err(incomplete());
+        }
+
+        let Some(store) = &self.inner.store else { return Ok(()) };
+        if format <= own.oldest.max(store.health.required_format()) {
+            return Ok(());
+        }
+        if self.has_seeded_bug(SeededBug::TrustsKnownPeers)
+            && store.health.find_peer(|peer| peer.formats.newest < format).is_none()
+        {
+            return Ok(());
+        }
+
+        // Boxed, so that the future of every update does not pay for its size.
+        let required = Box::pin(store.address.send(RequireFormat(format))).await??;
+        if format <= required { Ok(()) } else { Err(incomplete()) }
+    }
+}
+
+fn needs_networks(update: &SourcedUpdate) -> bool {
+    match &update.content {
+        UpdateContent::Edits(edits) => edits.network_edits().is_some(),
+        UpdateContent::Report(report) => !report.labels.is_empty(),
+        UpdateContent::Replacement(replacement) => replacement.network.is_some(),
+    }
+}
