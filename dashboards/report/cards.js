@@ -3,7 +3,14 @@
 const nodeLanes = lanes.filter(lane => lane.name.startsWith('node-'));
 const clientFaults = lanes.find(lane => lane.name === 'clients')?.faults ?? [];
 
-const OUTAGES = { crash: 'crashed', power_loss: 'no power', restart: 'restarting', freeze: 'paused' };
+const OUTAGES = {
+  crash: 'crashed',
+  power_loss: 'no power',
+  restart: 'restarting',
+  upgrade: 'upgrading',
+  downgrade: 'going back',
+  freeze: 'paused',
+};
 const PEER_CUTS = ['cut', 'one_way_cut', 'lost_replies', 'zone_cut'];
 const STORE_CUTS = ['store_down', 'store_hangs', 'lease_down', 'store_fails_over'];
 const CLIENT_CUTS = ['partition', 'one_way_partition'];

@@ -10,3 +10,4 @@ pub mod machine;
 pub(crate) mod network;
 pub mod store;
 pub(crate) mod validators;
+pub(crate) mod version;

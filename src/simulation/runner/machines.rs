@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use weir_policy::durability::Durability;
+use weir_policy::formats::FORMATS;
 use weir_policy::ids::NodeId;
 use weir_runtime::config::NodeConfig;
 use weir_runtime::entropy::Entropy;
@@ -16,6 +17,7 @@ use crate::cluster::injector::PlannedInjector;
 use crate::cluster::machine::{Machine, MachineParts};
 use crate::cluster::network::Network;
 use crate::cluster::store::Store;
+use crate::cluster::version::PREVIOUS_VERSION;
 use crate::scenario::Scenario;
 
 impl Simulation {
@@ -98,6 +100,7 @@ fn config(scenario: &Scenario) -> NodeConfig {
         max_running_sessions: scenario.node.max_sessions,
         max_streams: scenario.node.max_sessions,
         durability,
+        formats: if scenario.previous_version { PREVIOUS_VERSION } else { FORMATS },
         ..NodeConfig::for_cores(2)
     }
 }

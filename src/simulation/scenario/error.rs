@@ -85,6 +85,8 @@ pub enum ScenarioError {
          `node.store`"
     )]
     NeedsCluster { kind: &'static str },
+    #[error("`{kind}` requires nodes of two versions; set `previous_version: true`")]
+    NeedsPreviousVersion { kind: &'static str },
     #[error(
         "`{kind}` on node {node} cannot have node {peer} as its `peer`; remove `peer`, or \
          name a different node in a `cut`, `one_way_cut` or `lost_replies` fault"

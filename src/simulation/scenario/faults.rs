@@ -167,6 +167,11 @@ pub enum FaultKind {
     Crash,
     /// The node shuts down gracefully, and restarts after `duration`.
     Restart,
+    /// Like `restart`, into the current version of weir. It requires `previous_version`.
+    Upgrade,
+    /// Like `restart`, into the previous version. If the store refuses that, because a new feature is in
+    /// use, the current one starts. It requires `previous_version`.
+    Downgrade,
     /// The process is suspended while time passes. Everything that was due in the meantime happens
     /// at once when it resumes.
     Freeze,
@@ -275,7 +280,8 @@ impl FaultKind {
         Self::StaleEpoch,
     ];
 
-    /// The accidental faults of nodes, links and the store: all kinds but those of clients and Byzantine nodes.
+    /// The accidental faults of nodes, links and the store: all kinds but those of clients and Byzantine nodes,
+    /// and changes of the version.
     const NON_BYZANTINE: [Self; 28] = [
         Self::Crash,
         Self::Restart,
@@ -324,6 +330,10 @@ impl FaultKind {
         matches!(self, Self::CostStorm | Self::FalseReports)
     }
 
+    pub(crate) fn changes_version(self) -> bool {
+        matches!(self, Self::Upgrade | Self::Downgrade)
+    }
+
     /// Returns whether the fault is one of a Byzantine node.
     pub fn is_byzantine(self) -> bool {
         Self::BYZANTINE.contains(&self)
@@ -370,6 +380,8 @@ impl FaultKind {
         match self {
             Self::Crash => "crash",
             Self::Restart => "restart",
+            Self::Upgrade => "upgrade",
+            Self::Downgrade => "downgrade",
             Self::Freeze => "freeze",
             Self::SlowNode => "slow_node",
             Self::WorkerPanic => "worker_panic",

@@ -61,6 +61,10 @@ pub struct Scenario {
     /// request certificates.
     #[serde(default, skip_serializing_if = "is_default")]
     pub validators: bool,
+    /// Whether the nodes start with the previous version of weir, until their `upgrade`. That version is
+    /// today's code without the features of the newest store format, which are now networks.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub previous_version: bool,
     /// The cores, CPU speed, timeouts, limits and store of every simulated node.
     #[serde(default, skip_serializing_if = "is_default", serialize_with = "serialize_non_default")]
     pub node: NodePlan,

@@ -189,6 +189,9 @@ impl Scenario {
         if fault.kind.needs_cluster() && (self.nodes == 1 || !has_store) {
             return Err(ScenarioError::NeedsCluster { kind });
         }
+        if fault.kind.changes_version() && !self.previous_version {
+            return Err(ScenarioError::NeedsPreviousVersion { kind });
+        }
         if let Some(peer) = fault.peer.filter(|peer| *peer == node || !fault.kind.has_peer()) {
             return Err(ScenarioError::Peer { kind, node, peer });
         }

@@ -50,6 +50,7 @@ name: an example
 time_limit: 60 s
 nodes: 4
 validators: true
+previous_version: true
 node: { store: {} }
 sessions:
   - name: grid

@@ -45,6 +45,7 @@ const LARGE_WRITE: &str = include_str!("../../../scenarios/store/large_write.yam
 const FULL_STORE: &str = include_str!("../../../scenarios/store/full_store.yaml");
 const REUSED_NAMES: &str = include_str!("../../../scenarios/randomized/reused_names.yaml");
 const ZONE_FAILURES: &str = include_str!("../../../scenarios/randomized/zone_failures.yaml");
+const UPGRADES: &str = include_str!("../../../scenarios/randomized/upgrades.yaml");
 const LONE_NODE: &str = include_str!("../../../scenarios/store/lone_node.yaml");
 const INTERVAL: &str = include_str!("../../../scenarios/node/interval.yaml");
 const INTERRUPTED_CREATION: &str =
@@ -82,6 +83,7 @@ macro_rules! seeded_bugs {
 seeded_bugs! {
     acknowledges_too_early: AcknowledgesTooEarly breaks AcknowledgedUpdatesSurvive in MIXED_FAULTS at 18;
     persists_too_late: PersistsTooLate breaks PendingUpdatesPersist in INTERVAL at 1;
+    trusts_known_peers: TrustsKnownPeers breaks FeaturesWaitForUpgrades in UPGRADES at 1;
     skips_deduplication: SkipsDeduplication breaks UpdatesApplyOnce in MIXED_FAULTS at 1;
     resumes_one_too_late: ResumesOneTooLate breaks FramesAreNumbered in MIXED_FAULTS at 1;
     drops_frames: DropsFrames breaks FramesAreNumbered in MIXED_FAULTS at 1;

@@ -53,6 +53,16 @@ fn cluster_invariants_hold_for_requests_at_any_node() {
 }
 
 #[test]
+fn nodes_of_two_versions_lose_nothing_and_meet_no_feature_that_they_lack() {
+    let scenario =
+        Scenario::from_yaml(include_str!("../../../scenarios/randomized/upgrades.yaml")).unwrap();
+    for seed in 1..=sample_or_full(8, 200) {
+        let findings = runner::run(&scenario, seed).unwrap().findings;
+        assert_eq!(findings.violations, [], "seed {seed}");
+    }
+}
+
+#[test]
 fn failovers_and_partitions_lose_nothing_with_safe_settings() {
     let scenario =
         Scenario::from_yaml(include_str!("../../../scenarios/randomized/zone_failures.yaml"))

@@ -8,8 +8,9 @@ use std::time::Duration;
 use weir_policy::ids::NodeId;
 use weir_runtime::traced_message::Label;
 
-use super::{FaultStats, Inner, Machine};
+use super::{FaultStats, Inner, Machine, Process};
 use crate::cluster::store::{Damage, Store};
+use crate::cluster::version::{CURRENT_VERSION, PREVIOUS_VERSION};
 use crate::scenario::duration::ScenarioDuration;
 use crate::scenario::faults::{CLOCK_SKEW_MICROS, FaultKind, FaultPlan, SLOW_COMMIT_DELAY};
 use crate::trace::details::Activity;
@@ -57,6 +58,14 @@ impl Machine {
         match kind {
             FaultKind::Crash => self.crash(duration).await,
             FaultKind::Restart => self.restart(duration).await,
+            FaultKind::Upgrade => {
+                self.0.formats.set(CURRENT_VERSION);
+                self.restart(duration).await;
+            }
+            FaultKind::Downgrade => {
+                self.0.formats.set(PREVIOUS_VERSION);
+                self.restart(duration).await;
+            }
             FaultKind::Freeze => {
                 let until = Some(clock.now().after(duration));
                 self.0.frozen_until.set(until.max(self.0.frozen_until.get()));
@@ -201,6 +210,11 @@ impl Machine {
 
     async fn crash(&self, duration: Duration) {
         let Some(process) = self.0.running.replace(None) else { return };
+        self.kill(process);
+        self.reboot(duration).await;
+    }
+
+    fn kill(&self, process: Process) {
         process.is_alive.store(false, Ordering::Relaxed);
         process.cpu.cancel_work();
         if let Some(store) = &self.0.store {
@@ -208,7 +222,6 @@ impl Machine {
         }
         // Stop the crashed process, whose work no longer matters.
         actix_rt::spawn(async move { process.node.drain().await });
-        self.reboot(duration).await;
     }
 
     async fn restart(&self, duration: Duration) {
@@ -220,16 +233,36 @@ impl Machine {
         self.reboot(duration).await;
     }
 
+    /// Installs the current version, as an operator would, if the store refuses the installed one. Returns
+    /// whether it does.
+    fn upgrade_if_refused(&self) -> bool {
+        let node = self.0.environment.node;
+        let required = self.0.store.as_ref().map_or(0, |store| store.required_format(node));
+        let is_refused = required > self.0.formats.get().newest;
+        if is_refused {
+            let message = "refused by the store, and upgraded".to_owned();
+            self.0.trace.log(self.clock().now(), &self.name(), message);
+            self.0.formats.set(CURRENT_VERSION);
+        }
+        is_refused
+    }
+
     async fn reboot(&self, delay: Duration) {
         self.0.ledger.record_exit(self.0.environment.node, self.clock().now());
         self.0.network.detach(self.0.environment.node);
         self.clock().sleep(delay).await;
-        let process = self.boot();
+        self.upgrade_if_refused();
+        let mut process = self.boot();
         let restored = loop {
             match process.node.restore().await {
                 Ok(restored) => break restored,
                 // Retry until startup succeeds, as a service manager would.
                 Err(_) => self.clock().sleep(RESTART_DELAY).await,
+            }
+            if self.upgrade_if_refused() {
+                self.kill(process);
+                self.0.network.detach(self.0.environment.node);
+                process = self.boot();
             }
         };
         let message = format!(

@@ -19,6 +19,7 @@ use std::time::Duration;
 use futures_util::future::{Either, select};
 use tokio::task::{JoinHandle, LocalSet};
 use weir_node::{Node, Placement};
+use weir_policy::formats::FormatRange;
 use weir_policy::ids::{NodeId, SessionId};
 use weir_runtime::clock::Clock;
 use weir_runtime::config::NodeConfig;
@@ -63,6 +64,8 @@ struct Inner {
     validators: Option<Rc<SimulatedValidators>>,
     running: Watched<Option<Process>>,
     boot_count: RefCell<u64>,
+    /// The formats of the installed version, which the next process runs.
+    formats: Cell<FormatRange>,
     phases: Arc<Mutex<PhaseTracker>>,
     fault_stats: RefCell<BTreeMap<FaultKind, FaultStats>>,
     injected: RefCell<Vec<FaultPlan>>,
@@ -222,6 +225,7 @@ impl Machine {
         } = parts;
         let link = ClientLink::new(environment.clock.clone());
         let machine = Self(Rc::new(Inner {
+            formats: Cell::new(config.formats),
             config,
             environment,
             cpu,
@@ -271,7 +275,9 @@ impl Machine {
             is_alive: Arc::clone(&is_alive),
         });
         let cpu = self.0.cpu.for_process(&is_alive);
-        let mounted = store.as_ref().map(|store| store.mount(environment.node).on_cpu(cpu.clone()));
+        let formats = self.0.formats.get();
+        let mount = |store: &Store| store.mount(environment.node).with_formats(formats);
+        let mounted = store.as_ref().map(|store| mount(store).on_cpu(cpu.clone()));
         let key = mounted.as_ref().filter(|_| !self.0.is_single_node).map(|mounted| mounted.key());
         let port = key.map(|key| self.0.network.attach(environment.node, key));
         let mut environment = Environment {
@@ -292,7 +298,12 @@ impl Machine {
         let tasks = Rc::new(RefCell::new(LocalSet::new()));
         let node = {
             let _guard = tasks.borrow().enter();
-            Node::start(config, environment, Placement::OneThread, storage)
+            Node::start(
+                &NodeConfig { formats, ..config.clone() },
+                environment,
+                Placement::OneThread,
+                storage,
+            )
         };
         actix_rt::spawn(self.clone().run(Rc::clone(&tasks)));
 
