@@ -15,6 +15,7 @@ mod cli_what_if;
 mod deploy;
 mod evicted_sessions;
 mod eviction;
+mod features;
 mod feeds;
 mod files;
 mod fuzz;

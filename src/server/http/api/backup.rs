@@ -101,6 +101,7 @@ pub(crate) const IMPORT_SESSION: Endpoint = Endpoint {
             .header(201, "Location", "The URL of the session.", json!({ "type": "string" }))
             .problems(&[InvalidQuery, InvalidSystem, UnknownSession, SessionExists, OutcomeUnknown])
             .problems(&[TooManySessions, InsufficientMemory, TooManyFeeds, StoredLimitReached])
+            .problems(&[UpgradeIncomplete])
             .problems(&[AgentConflict, TooManyAgents])
     },
 };

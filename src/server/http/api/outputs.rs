@@ -101,6 +101,7 @@ pub(crate) const REPLACE_OUTPUTS: Endpoint = Endpoint {
             .json::<CostAcknowledgement>(200, "The acknowledgement")
             .problems(&[UnknownSession, UnknownName, InvalidCosts, IdempotencyConflict])
             .problems(&[UpdateTooOld, NotLive, SessionEnded, TooManyUpdates, TooManySessions])
+            .problems(&[UpgradeIncomplete])
             .problems(&[InsufficientMemory, OutcomeUnknown])
     },
 };

@@ -64,7 +64,7 @@ pub(crate) fn describe_system(operation: Operation<'_>) -> Operation<'_> {
         .body_example("application/json", SolveBody::example())
         .problems(&[InvalidQuery, InvalidSystem, UnknownName, UnsuitableMethod, TooManySessions])
         .problems(&[InsufficientMemory, TooManyFeeds, SessionExists, StoredLimitReached])
-        .problems(&[OutcomeUnknown])
+        .problems(&[OutcomeUnknown, UpgradeIncomplete])
 }
 
 /// Adds the bodies that can upload both `A` and `b` as files to an OpenAPI operation.

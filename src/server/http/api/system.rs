@@ -101,6 +101,7 @@ pub(crate) const REPLACE_SYSTEM: Endpoint = Endpoint {
                 IdempotencyConflict,
             ])
             .problems(&[UpdateTooOld, NotLive, SessionEnded, TooManyUpdates, TooManySessions])
+            .problems(&[UpgradeIncomplete])
             .problems(&[InsufficientMemory, OutcomeUnknown])
     },
 };

@@ -110,6 +110,7 @@ fn describe(operation: Operation<'_>) -> Operation<'_> {
         .problems(&[InvalidQuery, UnknownSession, InvalidCosts, StaleCosts, IdempotencyConflict])
         .problems(&[UnknownName])
         .problems(&[UpdateTooOld, NotLive, SessionEnded, TooManyUpdates, TooManySessions])
+        .problems(&[UpgradeIncomplete])
         .problems(&[
             InsufficientMemory,
             OutcomeUnknown,
