@@ -126,7 +126,7 @@ pub trait FeedLog: Send {
 }
 
 /// The tenant and name that uniquely identify a feed.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct FeedId {
     pub tenant: Tenant,
     pub name: FeedName,
@@ -134,12 +134,11 @@ pub struct FeedId {
 
 /// An encoded update to append to a feed, with the idempotency key and content digest that detect
 /// duplicates.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub struct NewEntry {
     pub key: u128,
     /// Digest of the update, to detect a key that is reused with different content.
     pub content_digest: u64,
-    #[serde(with = "serde_bytes")]
     pub record: Vec<u8>,
 }
 
