@@ -76,17 +76,40 @@ pub enum DeclineReason {
 /// Encodes updates without field names, which would make up four fifths of the traffic in a cost
 /// storm. Validators receive only plain edits of `A` and `b`.
 mod packed {
-    use serde::{Deserialize, Deserializer, Serializer, de, ser};
+    use std::borrow::Cow;
+
+    use serde::{Deserialize, Deserializer, Serialize, Serializer, de, ser};
     use serde_bytes::ByteBuf;
-    use weir_solver::advanced::UpdateParts;
+    use weir_solver::Assignments;
+    use weir_solver::advanced::{BIndex, Edit, EntryIndex, UpdateParts};
 
     use super::Update;
+
+    /// Fields are identified by their position, so neither this type nor those in it can gain one.
+    /// It omits the edits of a network, which a replica ignores, so that their types can.
+    #[derive(Serialize, Deserialize)]
+    struct PackedUpdate<'a> {
+        b: Cow<'a, [Edit<BIndex>]>,
+        entries: Cow<'a, [Edit<EntryIndex>]>,
+        /// Always 0.
+        reserved: u8,
+        assignments: Option<Cow<'a, Assignments>>,
+    }
+
+    fn pack(update: &Update) -> PackedUpdate<'_> {
+        let UpdateParts { b, entries, network: _, assignments } = update.parts();
+        PackedUpdate { b, entries, reserved: 0, assignments }
+    }
+
+    fn unpack(PackedUpdate { b, entries, assignments, .. }: PackedUpdate<'_>) -> Update {
+        Update::from(UpdateParts { b, entries, network: None, assignments })
+    }
 
     pub(crate) fn serialize<S: Serializer>(
         updates: &[Update],
         serializer: S,
     ) -> Result<S::Ok, S::Error> {
-        let edits = Vec::from_iter(updates.iter().map(Update::parts));
+        let edits = Vec::from_iter(updates.iter().map(pack));
         serializer.serialize_bytes(&postcard::to_vec(&edits).map_err(ser::Error::custom)?)
     }
 
@@ -94,9 +117,9 @@ mod packed {
         deserializer: D,
     ) -> Result<Vec<Update>, D::Error> {
         let bytes = ByteBuf::deserialize(deserializer)?;
-        let edits: Vec<UpdateParts<'_>> =
+        let edits: Vec<PackedUpdate<'_>> =
             postcard::from_bytes(&bytes).map_err(de::Error::custom)?;
-        Ok(edits.into_iter().map(Update::from).collect())
+        Ok(edits.into_iter().map(unpack).collect())
     }
 }
 
