@@ -218,3 +218,37 @@ pub(super) fn verified(bytes: &[u8]) -> Option<&[u8]> {
     let (contents, expected) = bytes.split_last_chunk()?;
     (checksum(contents) == *expected).then_some(contents)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Journals, their indexes and the sessions' files have these bytes, so they never change.
+    #[test]
+    fn headers_keep_their_layout() {
+        let cases = [
+            (Change::Checkpoint { epoch: 3 }, b"Cc", 3_u64),
+            (Change::Updates { number: 4 }, b"Uu", 4),
+            (Change::Acquisition { epoch: 5 }, b"Aa", 5),
+            (Change::Deletion, b"Dd", 0),
+        ];
+        for (change, kinds, number) in cases {
+            for (kind, starts_commit) in kinds.iter().zip([false, true]) {
+                let mut expected = Vec::from(7_u128.to_le_bytes());
+                expected.push(*kind);
+                expected.extend(number.to_le_bytes());
+                expected.extend(6_u64.to_le_bytes());
+                expected.extend(&blake3::hash(b"record").as_bytes()[..8]);
+                let digest = blake3::hash(&expected);
+                expected.extend(&digest.as_bytes()[..8]);
+
+                let entry = Entry::new(SessionId::from_bits(7), change, b"record");
+                let header = Header { starts_commit, ..entry.header };
+                let mut written = vec![];
+                header.encode(&mut written);
+                assert_eq!(written, expected);
+                assert_eq!(Header::decode(&expected.try_into().unwrap()), Some(header));
+            }
+        }
+    }
+}
