@@ -12,6 +12,7 @@ mod cli_entries;
 mod cli_help;
 mod cli_solve;
 mod cli_what_if;
+mod compatibility;
 mod deploy;
 mod evicted_sessions;
 mod eviction;
