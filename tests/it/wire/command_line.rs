@@ -23,7 +23,7 @@ fn section(command: &Command, earlier: &[&Command]) -> String {
     let name = command.get_name();
     let mut text = format!("\n### weir {name}\n\n{}.\n\n", command.get_about().unwrap());
     for kind in command.get_subcommands() {
-        text += &format!("- `{}`: {}.\n", kind.get_name(), kind.get_about().unwrap());
+        text += &subcommand_item(kind);
     }
     let mut arguments = Vec::from_iter(command.get_arguments());
     arguments.retain(|argument| !matches!(argument.get_long(), Some("help" | "version")));
@@ -38,6 +38,15 @@ fn section(command: &Command, earlier: &[&Command]) -> String {
         text.extend(group.iter().map(|argument| item(argument, earlier)));
     }
     text
+}
+
+/// Describes a subcommand in one line, with the flags that it does not share with its command.
+fn subcommand_item(command: &Command) -> String {
+    let is_own =
+        |flag: &&Arg| !flag.is_global_set() && !matches!(flag.get_long(), Some("help" | "version"));
+    let flags = command.get_arguments().filter(is_own).map(|flag| format!(" [{flag}]"));
+    let about = command.get_about().unwrap();
+    format!("- `{}{}`: {about}.\n", command.get_name(), String::from_iter(flags))
 }
 
 /// Describes an argument, or links to the first of the `earlier` commands that has it too.
