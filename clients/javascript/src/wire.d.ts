@@ -711,10 +711,6 @@ export interface components {
             public_key?: string | null;
             /** @description The agent's time to live, in milliseconds. It overrides that of the session. */
             time_to_live_ms?: number | null;
-            /** @description The agent's roles. Accepted for compatibility, but has no effect. */
-            roles?: string[] | null;
-            /** @description The agent's capacity. Accepted for compatibility, but has no effect. */
-            capacity?: number | null;
         } | unknown | unknown;
         /**
          * @description A system or the ID of a live session, and the entries of its solution to compute.

@@ -53,12 +53,6 @@ pub struct JoinRequest {
     pub public_key: Option<String>,
     /// The agent's time to live, in milliseconds. It overrides that of the session.
     pub time_to_live_ms: Option<TimeToLive>,
-    /// The agent's roles. Accepted for compatibility, but has no effect.
-    #[schemars(length(max = 64))]
-    pub roles: Option<Vec<String>>,
-    /// The agent's capacity. Accepted for compatibility, but has no effect.
-    #[schemars(range(min = 0))]
-    pub capacity: Option<f64>,
 }
 
 impl JoinRequest {
@@ -166,9 +160,6 @@ impl AgentRegistration {
     /// Returns a problem that lists the invalid fields by JSON pointer.
     pub fn from_json(body: &[u8]) -> Result<Self, Problem> {
         Json::new(body).read(|request: JoinRequest, findings| {
-            findings.warn_if_present("/roles", &request.roles);
-            findings.warn_if_present("/capacity", &request.capacity);
-
             let needs_session = request.public_key.is_none() || request.time_to_live_ms.is_some();
             if needs_session && request.session_id.is_none() {
                 findings.reject("/session_id", "the session to join", "nothing");

@@ -49,10 +49,7 @@ fn agent_names_and_keys_map_one_to_one() {
     let session = Session::open(server.address, Some("sum"));
     let send = |body: Value| post_json(server.address, "/api/v1/swarm/join", &body.to_string());
 
-    assert_eq!(
-        send(with_field(with_field(agent("a/é", 1), "roles", ["reporter"]), "capacity", 8)).status,
-        200
-    );
+    assert_eq!(send(agent("a/é", 1)).status, 200);
     assert_eq!(send(agent("a/é", 1)).status, 200);
     assert_eq!(problem_summary(&join(server.address, "a/é", 2)), "409 agent-conflict /node_id");
     assert_eq!(problem_summary(&join(server.address, "b", 1)), "409 agent-conflict /public_key");
