@@ -41,9 +41,14 @@ def builds(command):
 
 
 def repeated_builds(first, second):
-    """Return the names of the libraries and executables that both commands compile, in different ways."""
+    """Return the names of the libraries and executables that `second` compiles instead of reusing those of `first`.
+
+    A library of the procedural macros, such as `syn`, is reused even if a test links another build of it.
+    """
     built = builds(first)
-    return [name for key, name in builds(second).items() if key not in built and name in built.values()]
+    needed = builds(second)
+    unused = {name for key, name in built.items() if key not in needed}
+    return [name for key, name in needed.items() if key not in built and name in unused]
 
 
 def cargo_command_of(function):
