@@ -1,6 +1,7 @@
 """Tests of the container image, the Kubernetes manifests, the Compose file and the load test.
 
-`.ci/run deploy` installs their tools and runs them. TEST_SERVER names the `weir` binary.
+`.ci/run deploy` installs their tools and runs them. TEST_SERVER names the `weir` binary, by default that of
+`cargo build`.
 """
 
 import os
@@ -10,7 +11,7 @@ import time
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[2]
-WEIR = str(Path(os.environ["TEST_SERVER"]).resolve())
+WEIR = str(Path(os.environ.get("TEST_SERVER", ROOT / "target/debug/weir")).resolve())
 KEY = "a-key-for-the-deployment-tests"
 
 

@@ -9,10 +9,8 @@ import random
 import shutil
 import signal
 import tempfile
-import threading
 import time
 from collections import Counter, defaultdict
-from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 from functools import partial
 from pathlib import Path
@@ -20,6 +18,7 @@ from statistics import median
 
 from .clients import KINDS, Client
 from .cluster import Cluster
+from .load import repeating
 
 STEP_INTERVAL = 0.4
 # From the second third of the run to the last. The first third is the warm-up.
@@ -31,26 +30,12 @@ def run_under_faults(cluster, steps, seconds):
 
     Returns the faults by start time, the usage before each, and the counts of takeovers and expired leases.
     """
-    stopped = threading.Event()
     deadline = time.monotonic() + seconds
     faults = {}
     samples = []
     lease_events = Counter()
 
-    def repeat(step):
-        try:
-            while not stopped.wait(STEP_INTERVAL):
-                step()
-        finally:
-            stopped.set()
-
-    with ThreadPoolExecutor(len(steps)) as pool, ExitStack() as cleanup:
-        # On exit, the threads are stopped first, and then `result` raises the exception of any that has failed.
-        for step in steps:
-            thread = pool.submit(repeat, step)
-            cleanup.callback(thread.result)
-        cleanup.callback(stopped.set)
-
+    with repeating(steps, STEP_INTERVAL) as stopped:
         for fault in cluster.faults():
             has_failed = stopped.wait(cluster.rng.uniform(5, 15))
             lease_events.update(cluster.take_lease_events())

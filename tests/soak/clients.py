@@ -22,6 +22,11 @@ class Outage(NamedTuple):
     seconds: float
 
 
+def keyed_increment(number):
+    """Returns a client's update with this number, from 0. It adds 1 to `b[number % SIZE]`."""
+    return {"source_node": "soak", "sequence": number + 1, "delta_costs": {"indices": [number % SIZE], "values": [1]}}
+
+
 class Client:
     """The only writer of one session at a time. `A` is the identity, so `x` counts the applied updates."""
 
@@ -37,13 +42,16 @@ class Client:
         return closing(HTTPConnection("127.0.0.1", self.rng.choice(self.nodes).port, timeout=2))
 
     def call(self, method, path, body=None, expected=(200,)):
+        return self.call_api(method, f"/sessions{path}", body, expected)
+
+    def call_api(self, method, path, body=None, expected=(200,)):
         """Repeats a request after a 503 or a network error. A call that takes over a second is an outage."""
 
         def attempt():
             try:
                 with self.connect() as connection:
                     headers = {"content-type": "application/json"}
-                    connection.request(method, f"/api/v1/sessions{path}", body and json.dumps(body), headers)
+                    connection.request(method, f"/api/v1{path}", body and json.dumps(body), headers)
                     response = connection.getresponse()
                     text = response.read() or "{}"
             except (OSError, HTTPException) as error:
@@ -63,12 +71,12 @@ class Client:
             self.outages.append(Outage(started, elapsed))
         return json.loads(text)
 
-    def create(self, kind):
+    def create(self, kind, **options):
         self.kind = kind
         self.b = [0] * SIZE
         body = {"matrix": IDENTITY, "vector": self.b, "persistent": kind == "persistent"}
         name = {} if kind == "unnamed" else {"session_id": f"{kind}-{self.rng.getrandbits(64):x}"}
-        status = self.call("POST", "?live=true", body | name, expected=(200, 201))
+        status = self.call("POST", "?live=true", body | name | options, expected=(200, 201))
         self.path = f"/{status['session_id']}"
         self.internal_id = status["internal_id"]
         self.work["sessions"] += 1
@@ -79,9 +87,7 @@ class Client:
             self.verify()
             self.delete()
             self.create(self.kind)
-        index = sum(self.b) % SIZE
-        key = {"source_node": "soak", "sequence": sum(self.b) + 1}
-        self.update(index, key | {"delta_costs": {"indices": [index], "values": [1]}})
+        self.update(sum(self.b) % SIZE, keyed_increment(sum(self.b)))
 
     def assign(self):
         """Increments an entry of `b` by an assignment, which needs no key. Its session lasts for the whole test."""

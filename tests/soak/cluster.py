@@ -26,7 +26,7 @@ return cjson.encode(sizes)"""
 
 
 class Process:
-    """A server with its own port and working directory, which contains its log."""
+    """A server with its own port and working directory, which contains its log and its state."""
 
     def __init__(self, folder, cleanup, command):
         self.folder = folder
@@ -38,7 +38,7 @@ class Process:
 
     def start(self):
         # With huge pages, resident memory grows in steps of 2 MiB, which would hide a small leak.
-        environment = os.environ | {"MIMALLOC_ALLOW_THP": "0"}
+        environment = os.environ | {"MIMALLOC_ALLOW_THP": "0", "XDG_STATE_HOME": str(self.folder)}
         with open(self.folder / "log", "a") as log:
             self.child = subprocess.Popen(self.command, cwd=self.folder, env=environment, stdout=log, stderr=log)
         self.cleanup.enter_context(self.child)
@@ -48,6 +48,12 @@ class Process:
         self.child.send_signal(signal)
         status = self.child.wait(120)
         assert status == (0 if signal == SIGTERM else -signal), f"{self.folder.name} exited with {status}"
+
+    def await_health(self):
+        """Waits until a node is healthy, and fails with its log if it exits."""
+        name = self.folder.name
+        eventually(f"{name} is healthy", lambda: self.child.poll() is not None or self.get("/health"))
+        assert self.child.poll() is None, f"{name} exited with {self.child.returncode}: {self.take_log()}"
 
     def take_log(self):
         """Returns what has been logged since the previous call."""
@@ -76,7 +82,7 @@ class Process:
 class Cluster:
     """Every link to a Redis server or a Sentinel goes through a proxy. Those to a node do not."""
 
-    def __init__(self, folder, cleanup, rng):
+    def __init__(self, folder, cleanup, rng, executable=WEIR):
         self.folder = folder
         self.cleanup = cleanup
         self.rng = rng
@@ -87,7 +93,7 @@ class Cluster:
 
         self.stores = self.start_stores()
         self.sentinels = self.start_sentinels()
-        self.nodes = self.start_nodes()
+        self.nodes = [self.start(self.new_node(f"node-{number}", executable)) for number in range(3)]
         # The survivor is never stopped, so that its leaks accumulate.
         self.survivor, *self.victims = self.nodes
         self.await_recovery()
@@ -123,12 +129,15 @@ class Cluster:
         (process.folder / "redis.conf").write_text("\n".join(settings) + "\n")
         return self.start(process)
 
-    def start_nodes(self):
+    def new_node(self, name, executable):
+        """Returns a node for this cluster's store, which is not yet running."""
         hosts = ",".join(f"127.0.0.1:{sentinel.public_port}" for sentinel in self.sentinels)
         # One replica suffices, because Sentinel promotes the one with the most data.
         flags = f"--store redis+sentinel://{hosts}/main?replicas=1 --max-session-duration 24h"
-        command = [WEIR, "serve", "--workers", "2", "--http-threads", "2", "--recovery-dir", "recovery", *flags.split()]
-        return [self.start(Process(self.folder / f"node-{number}", self.cleanup, command)) for number in range(3)]
+        # By default, earlier versions acknowledge an update before it is durable.
+        flags += " --durability sync"
+        command = [executable, "serve", "--workers", "2", "--http-threads", "2", *flags.split()]
+        return Process(self.folder / name, self.cleanup, command)
 
     def start(self, process):
         process.start()
