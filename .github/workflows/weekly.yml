@@ -38,6 +38,8 @@ jobs:
       CHROMIUM: /usr/bin/google-chrome
     steps:
       - uses: actions/checkout@v4
+        # The job `upgrade` builds an earlier commit.
+        with: { fetch-depth: 0 }
       - uses: dtolnay/rust-toolchain@1.100.1
         with: { components: "clippy, rustfmt" }
       - uses: mamba-org/setup-micromamba@v2
