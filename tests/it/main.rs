@@ -31,6 +31,7 @@ mod persistence;
 mod pipes;
 mod quanta;
 mod resume;
+mod saved_files;
 mod shared_storage;
 mod simulation;
 mod storage;

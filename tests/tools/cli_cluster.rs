@@ -14,6 +14,9 @@ use tempfile::TempDir;
 use crate::http::swarm::node::reserve_port;
 use crate::support::http::client::{get, post_json};
 use crate::support::http::process::Process;
+use crate::support::http::saved_stores::{
+    assert_verifies_under_saved_list, copy_folder, saved_file, saved_formats,
+};
 use crate::support::redis::Redis;
 use crate::support::wait::eventually;
 
@@ -45,23 +48,33 @@ fn start(home: &TempDir, arguments: &[&str]) -> (Process, String) {
 }
 
 #[test]
-fn validators_keep_the_names_in_their_list() {
-    // Earlier versions numbered them from 1.
-    let home = TempDir::new().unwrap();
-    let (mut cluster, _) = start(&home, &["--validators"]);
-    cluster.signal(Signal::INT);
-    cluster.wait().unwrap();
-    let list = home.path().join("validators.json");
-    let renamed = fs::read_to_string(&list).unwrap().replace("node-0", "node-4");
-    fs::write(&list, &renamed).unwrap();
-    let key = |name: &str| home.path().join(format!("validators/{name}.key"));
-    fs::rename(key("node-0"), key("node-4")).unwrap();
+fn saved_key_directory_of_each_format_certifies_under_its_list() {
+    for format in saved_formats() {
+        let home = TempDir::new().unwrap();
+        copy_folder(&saved_file(format, "files"), home.path());
+        let (mut cluster, stdout) = start(&home, &["--validators"]);
+        let url = stdout.split_whitespace().find_map(|word| word.strip_prefix("http://"));
+        let node = url.unwrap().parse().unwrap();
 
-    let (mut cluster, stdout) = start(&home, &["--validators"]);
-    assert!(stdout.contains("  node-4 ") && !stdout.contains("node-0"), "{stdout}");
-    assert_eq!(fs::read_to_string(&list).unwrap(), renamed);
-    cluster.signal(Signal::INT);
-    assert_eq!(cluster.wait().unwrap().code(), Some(0));
+        let system = fs::read_to_string(home.path().join("system.json")).unwrap();
+        let creation = "/api/v1/sessions?session_id=later&live=true&swarm_enabled=true";
+        eventually("the session opens", || {
+            (post_json(node, creation, &system).status != 503).then_some(())
+        });
+        let request = json!({
+            "session_id": "later", "certificate": true, "nonce": "later", "include_solution": true
+        });
+        let certificate = eventually("all four validators sign", || {
+            let response = post_json(node, "/api/v1/verify", &request.to_string()).json();
+            (response["signed"] == 4).then_some(response)
+        });
+
+        let path = home.path().join("later.json");
+        fs::write(&path, certificate.to_string()).unwrap();
+        assert_verifies_under_saved_list(format, &path, "later");
+        cluster.signal(Signal::INT);
+        assert_eq!(cluster.wait().unwrap().code(), Some(0));
+    }
 }
 
 #[test]

@@ -215,14 +215,6 @@ mod tests {
     use super::*;
 
     #[test]
-    fn operation_of_an_earlier_recording_has_its_current_name() {
-        let line = r#"{"at_ns":1,"type":"latencies","operation":"update_settle","histogram":""}"#;
-        let RecordedLine { event, .. } = serde_json::from_str(line).unwrap();
-        let operation = TimedOperation::CostPropagation;
-        assert_eq!(event, RecordedEvent::Latencies { operation, histogram: String::new() });
-    }
-
-    #[test]
     fn existing_recording_is_backed_up() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("a.ndjson");

@@ -80,14 +80,7 @@ fn damaged_log_is_rejected_or_loses_whole_histograms() {
         assert!(is_ok || length < log.len());
     }
 
-    let log = String::from_utf8(log).unwrap();
-    let with_earlier_tag = log.replace("server.iteration_update", "iteration");
-    assert_ne!(with_earlier_tag, log);
-    let mut read = LatencyLog::default();
-    read.merge_bytes(with_earlier_tag.as_bytes()).unwrap();
-    assert_eq!(read.server.summarize(), expected);
-
-    let foreign = log.replace("iteration_update", "other");
+    let foreign = String::from_utf8(log).unwrap().replace("iteration_update", "other");
     let result = LatencyLog::default().merge_bytes(foreign.as_bytes());
     assert_eq!(result, Err(HistogramError::UnknownTag));
 }

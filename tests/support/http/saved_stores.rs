@@ -1,11 +1,12 @@
 //! The stores that earlier versions have saved, and the check that a server has all of one.
 //!
-//! They are in `tests/it/cases/stores`, and are never regenerated. `expected.json` has what the version
-//! that saved them reported.
+//! `tests/it/cases/stores` has one set for each format, which `.ci/run save-stores` has saved and which is
+//! never regenerated. `expected.json` has what the version that saved it reported.
 
 use std::fs;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
+use std::process::Command;
 
 use serde_json::{Value, json};
 
@@ -13,6 +14,10 @@ use super::client::{Response, get, post_json};
 use crate::support::wait::eventually;
 
 pub(crate) const NAMES: [&str; 4] = ["named", "network", "agents", "follower"];
+
+const SETS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/it/cases/stores");
+/// The backups of earlier formats have neither the registered keys nor the feeds.
+const FIRST_FORMAT_WITH_COMPLETE_BACKUP: u8 = 17;
 
 /// The forms in which a store is saved. Each has the same sessions.
 #[derive(Clone, Copy, PartialEq)]
@@ -22,12 +27,18 @@ pub(crate) enum Saved {
     Backup,
 }
 
-/// The formats of which a store is saved.
-pub(crate) const FORMATS: [u8; 2] = [12, 16];
+/// Returns the formats of which a set is saved, in ascending order.
+pub(crate) fn saved_formats() -> Vec<u8> {
+    let mut formats = Vec::from_iter(fs::read_dir(SETS).unwrap().filter_map(|entry| {
+        let name = entry.unwrap().file_name();
+        Some(name.to_str()?.strip_prefix("format-")?.parse::<u8>().unwrap())
+    }));
+    formats.sort_unstable();
+    formats
+}
 
 pub(crate) fn saved_file(format: u8, file: &str) -> PathBuf {
-    let stores = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/it/cases/stores");
-    stores.join(format!("format-{format}")).join(file)
+    Path::new(SETS).join(format!("format-{format}")).join(file)
 }
 
 pub(crate) fn copy_folder(from: &Path, to: &Path) {
@@ -63,11 +74,14 @@ pub(crate) fn assert_has_contents(server: SocketAddr, format: u8, saved: Saved) 
     }
     assert_eq!(read(server, "sessions/deleted").status, 404);
 
-    // A backup has neither the registered keys nor the feeds, and its versions start over.
-    if saved != Saved::Backup {
+    if saved != Saved::Backup || format >= FIRST_FORMAT_WITH_COMPLETE_BACKUP {
         let agents = read(server, "swarm/agents").json();
         assert_eq!(agents["agents"][0]["public_key"], contents["registered keys"]["signer"]);
         assert!(read(server, "feeds").json()["feeds"][0]["bytes"].as_u64() > Some(0));
+    }
+
+    // The versions of a restored session start over.
+    if saved != Saved::Backup {
         let version = &expected["version_of_named"];
         assert_eq!(
             read(server, &format!("sessions/named/solution?at_least={version}")).status,
@@ -103,6 +117,20 @@ pub(crate) fn assert_continues(server: SocketAddr) {
     post("swarm/costs", &json!({"feed": "prices", "delta_costs": {"indices": [1], "values": [1]}}));
     read(server, "sessions/follower/solution?settled=1").json();
     assert_eq!(export(server, "follower")["b"], json!([3.25, 3.0]));
+}
+
+/// Asserts that the four saved validators have signed `certificate`, for the saved system.
+pub(crate) fn assert_verifies_under_saved_list(format: u8, certificate: &Path, nonce: &str) {
+    let output = Command::new(env!("CARGO_BIN_EXE_weir"))
+        .current_dir(saved_file(format, "files"))
+        .arg("verify-certificate")
+        .arg(certificate)
+        .args(["--validators", "validators.json", "--nonce", nonce])
+        .args(["--matrix", "system.json", "--vector", "system.json"])
+        .output()
+        .unwrap();
+    assert!(output.status.success(), "format {format}: {output:?}");
+    assert!(String::from_utf8_lossy(&output.stdout).contains("4 of 4"), "{output:?}");
 }
 
 /// Returns the requests that created the sessions in [`NAMES`].

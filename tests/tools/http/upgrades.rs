@@ -15,14 +15,16 @@ use crate::support::http::monitoring::{log_lines, next};
 use crate::support::http::names::{create, delete, list_names, persistent};
 use crate::support::http::process::{Process, STATE_HOME};
 use crate::support::http::saved_stores::{
-    FORMATS, NAMES, Saved, assert_continues, assert_has_contents, saved_file,
+    NAMES, Saved, assert_continues, assert_has_contents, saved_file, saved_formats,
 };
 use crate::support::http::upgrades::{assert_names_both_formats, future_record};
 use crate::support::redis::Redis;
 
 #[test]
 fn saved_redis_of_each_format_opens_whole() {
-    FORMATS.into_iter().for_each(check_saved_redis);
+    for format in saved_formats() {
+        check_saved_redis(format);
+    }
 }
 
 fn check_saved_redis(format: u8) {
@@ -38,7 +40,7 @@ fn check_saved_redis(format: u8) {
     assert!(NAMES.iter().all(|name| listed.contains(&name.to_string())), "{listed:?}");
     assert_has_contents(node.address, format, Saved::Redis);
     assert_continues(node.address);
-    assert_ne!(redis.command(&["GET", "weir:format"]).trim(), format.to_string());
+    assert_eq!(redis.command(&["GET", "weir:format"]).trim(), REDIS_LAYOUTS.current().to_string());
 
     // A saved name is taken until its session is deleted.
     let create_another = || create(node.address, "named", 1, persistent()).status;

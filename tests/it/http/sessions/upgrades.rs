@@ -9,26 +9,38 @@ use weir_policy::ids::{SessionId, SystemVersion};
 use weir_runtime::clock::Clock;
 use weir_runtime::ledger::Ledger;
 use weir_store::folder::FolderStorage;
+use weir_store::layout::{FOLDER_LAYOUTS, REDIS_LAYOUTS};
 use weir_store::{SessionLog, StorageWrite};
 
 use crate::support::http::process::Process;
 use crate::support::http::saved_stores::{
-    FORMATS, Saved, assert_continues, assert_has_contents, copy_folder, saved_file,
+    Saved, assert_continues, assert_has_contents, copy_folder, saved_file, saved_formats,
 };
 use crate::support::http::upgrades::{assert_names_both_formats, future_record};
 
 #[test]
+fn every_supported_format_has_a_saved_set() {
+    let saved = saved_formats();
+    for format in [12, 16] {
+        assert!(saved.contains(&format), "the set of format {format} is gone; restore it");
+    }
+    for format in [FOLDER_LAYOUTS.current(), REDIS_LAYOUTS.current()] {
+        assert!(saved.contains(&format), "format {format} has no set; run `.ci/run save-stores`");
+    }
+}
+
+#[test]
 fn saved_folder_of_each_format_opens_whole() {
-    for format in FORMATS {
+    for format in saved_formats() {
         let folder = tempfile::tempdir().unwrap();
         copy_folder(&saved_file(format, "folder"), folder.path());
         let start = || Process::start(&["--store", folder.path().to_str().unwrap()]);
 
         let mut server = start();
         assert_has_contents(server.address, format, Saved::Folder);
-        // The version that wrote it must refuse it from now on.
+        // An earlier version must refuse it from now on.
         let mark = fs::read_to_string(folder.path().join("format")).unwrap();
-        assert_ne!(mark.trim(), format.to_string());
+        assert_eq!(mark.trim(), FOLDER_LAYOUTS.current().to_string());
 
         server.kill();
         let server = start();
@@ -39,7 +51,7 @@ fn saved_folder_of_each_format_opens_whole() {
 
 #[test]
 fn saved_backup_of_each_format_restores_whole() {
-    for format in FORMATS {
+    for format in saved_formats() {
         let folder = tempfile::tempdir().unwrap();
         let backup = saved_file(format, "backup.weir");
         let [folder_path, backup] = [folder.path(), &backup].map(|path| path.to_str().unwrap());
