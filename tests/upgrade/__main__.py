@@ -122,9 +122,7 @@ class Upgrade:
         killed.stop(SIGKILL)
         last.stop(SIGTERM)
 
-        # Until that lease expires, the others would take a new node at its address for the old one, and exit.
-        self.start([first, last], self.new)
-        self.start([killed], self.new)
+        self.start(self.cluster.nodes, self.new)
         assert self.store_format() >= FIRST_ROLLING_FORMAT, "the old version could still open the store"
 
     def report(self, is_rolling):

@@ -4,6 +4,7 @@
 use std::fs;
 use std::net::SocketAddr;
 use std::process::Command;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use serde_json::json;
 use weir_policy::formats;
@@ -50,23 +51,23 @@ fn check_saved_redis(format: u8) {
     );
 }
 
-/// Stores a lease of format 12 for `address`, which does not expire.
-fn add_earlier_lease(redis: &Redis, address: SocketAddr) {
+/// Stores a lease of format 12 for `address`, which does not expire. Each of its `renewals` extends it.
+fn add_earlier_lease(redis: &Redis, address: SocketAddr, renewals: u64) {
     let key = [0; 32];
     let details = json!({
         "run": 1, "host": "old", "sessions": 0, "lease_ms": 3000, "is_encrypted": false, "key": key
     });
-    let lease = format!("{} 00 {details}", 1_u64 << 50);
+    let lease = format!("{} 00 {details}", (1 << 50) + renewals);
     redis.command(&["HSET", "weir:{nodes}", &address.to_string(), &lease]);
 }
 
 #[test]
-fn upgrade_waits_for_the_lease_of_an_earlier_node_that_does_not_respond() {
+fn upgrade_waits_for_the_lease_of_an_earlier_node_that_was_killed() {
     let redis = Redis::start();
-    let port = reserve_port();
-    let silent = port.local_addr().unwrap().as_socket().unwrap();
+    // A new node already listens at its address.
+    let successor = Process::start(&["--store", "none"]);
     redis.command(&["SET", "weir:format", "12"]);
-    add_earlier_lease(&redis, silent);
+    add_earlier_lease(&redis, successor.address, 0);
 
     let flags = ["--store", &redis.address(), "--log-format", "json"];
     let own_port = reserve_port();
@@ -76,7 +77,7 @@ fn upgrade_waits_for_the_lease_of_an_earlier_node_that_does_not_respond() {
     next(&mut log, "waiting_for_store", &[]);
     assert_eq!(redis.command(&["GET", "weir:format"]).trim(), "12");
 
-    redis.command(&["HDEL", "weir:{nodes}", &silent.to_string()]);
+    redis.command(&["HDEL", "weir:{nodes}", &successor.address.to_string()]);
     next(&mut log, "store", &[]);
     assert_eq!(redis.command(&["GET", "weir:format"]).trim(), formats::FORMATS.oldest.to_string());
 }
@@ -84,17 +85,29 @@ fn upgrade_waits_for_the_lease_of_an_earlier_node_that_does_not_respond() {
 #[test]
 fn store_is_not_upgraded_while_a_node_of_the_earlier_version_runs() {
     let redis = Redis::start();
-    let earlier = Process::start(&["--store", "none"]);
+    let earlier = SocketAddr::from(([127, 0, 0, 1], 1));
     redis.command(&["SET", "weir:format", "16"]);
-    add_earlier_lease(&redis, earlier.address);
+    add_earlier_lease(&redis, earlier, 0);
 
     let arguments = ["serve", "--port", "0", "--parent", "0", "--store", &redis.address()];
-    let output = Command::new(env!("CARGO_BIN_EXE_weir"))
+    let mut node = Command::new(env!("CARGO_BIN_EXE_weir"))
         .args(arguments)
         .env("XDG_STATE_HOME", STATE_HOME)
-        .output()
+        .spawn()
+        .map(Process::from_child)
         .unwrap();
-    assert_eq!(output.status.code(), Some(2));
+    let has_exited = AtomicBool::new(false);
+    let status = std::thread::scope(|scope| {
+        scope.spawn(|| {
+            for renewals in (1..).take_while(|_| !has_exited.load(Ordering::Relaxed)) {
+                add_earlier_lease(&redis, earlier, renewals);
+            }
+        });
+        let status = node.wait();
+        has_exited.store(true, Ordering::Relaxed);
+        status
+    });
+    assert_eq!(status.unwrap().code(), Some(2));
     assert_eq!(redis.command(&["GET", "weir:format"]).trim(), "16");
 }
 

@@ -98,7 +98,9 @@ impl RedisStorage {
 
         // A lease of another run belongs to another process at the owner's address.
         let owner_lease = nodes.valid(owner.address).filter(|node| node.lease.run == owner.run);
-        let Some(NodeLease { lease, remaining }) = owner_lease else { return Holder::FailedNode };
+        let Some(NodeLease { lease, remaining, .. }) = owner_lease else {
+            return Holder::FailedNode;
+        };
         if 2 * remaining.as_millis() < u128::from(lease.lease_ms) {
             return Holder::LateNode;
         }

@@ -8,7 +8,7 @@ use ::redis::{Cmd, cmd};
 use weir_policy::formats::{FORMATS, FormatRange};
 
 use super::connection::{RedisConnection, parse_reply, script};
-use super::leases::Nodes;
+use super::leases::{NodeLease, Nodes};
 use super::scripts::FORMAT;
 use crate::StorageError;
 use crate::layout::{check_mark, check_required_format};
@@ -42,30 +42,46 @@ pub(super) fn check_store_format(connection: &mut RedisConnection) -> Result<(),
     check_mark(&mark).map(drop)
 }
 
-/// Fails while a node holds a lease whose formats are all older than `formats`.
+/// Fails while a node holds a lease whose formats are all older than `formats`. It then blocks for half of
+/// that lease, within which a running node renews it.
+///
+/// A response at the node's address would not show that it runs. When a cluster is stopped and started
+/// again, a new node listens there while the lease of a killed one lasts.
 ///
 /// # Errors
-/// [`StorageError::Partitioned`] if that node does not respond, because its lease may be about to expire.
+/// [`StorageError::Partitioned`] if the lease was not renewed, because it is then about to expire.
 pub(super) fn check_no_earlier_node(
     connection: &mut RedisConnection,
     formats: FormatRange,
 ) -> Result<(), StorageError> {
-    let nodes = Nodes::parse(connection.query(&Nodes::read_command()))?;
-    let is_earlier = |address: &&SocketAddr| {
-        nodes.valid(**address).is_some_and(|node| node.lease.formats.newest < formats.oldest)
-    };
-    let Some(&address) = nodes.leases.keys().find(is_earlier) else { return Ok(()) };
+    let Some((_, first)) = find_earlier_node(connection, formats)? else { return Ok(()) };
+    #[expect(clippy::disallowed_methods, reason = "calls of a real store block")]
+    std::thread::sleep(Duration::from_millis(first.lease.lease_ms / 2));
+    let Some((address, second)) = find_earlier_node(connection, formats)? else { return Ok(()) };
 
     let reason = format!(
         "the node at {address} holds a lease, and runs an earlier version of weir that lacks store \
          format {}; stop all nodes of that version first",
         formats.oldest
     );
-    if is_reachable(address) {
+    if second.expiry_ms > first.expiry_ms {
         Err(StorageError::new(reason))
     } else {
         Err(StorageError::Partitioned(reason))
     }
+}
+
+/// Returns the valid lease that expires last among those whose formats are all older than `formats`.
+fn find_earlier_node(
+    connection: &mut RedisConnection,
+    formats: FormatRange,
+) -> Result<Option<(SocketAddr, NodeLease)>, StorageError> {
+    let nodes = Nodes::parse(connection.query(&Nodes::read_command()))?;
+    let earlier = nodes
+        .leases
+        .into_iter()
+        .filter(|(_, node)| node.is_valid() && node.lease.formats.newest < formats.oldest);
+    Ok(earlier.max_by_key(|(_, node)| node.expiry_ms))
 }
 
 fn mark_command(replaced: &str) -> Cmd {

@@ -59,6 +59,8 @@ pub(crate) struct Nodes {
 /// A lease as it was read from Redis.
 pub(crate) struct NodeLease {
     pub lease: Lease,
+    /// When it expires, in milliseconds on the clock of Redis. Each renewal moves that.
+    pub expiry_ms: u64,
     /// The time until it expires, which is zero if it has.
     pub remaining: Duration,
 }
@@ -68,12 +70,13 @@ impl NodeLease {
     fn parse(text: &str, now_ms: u64) -> Option<Self> {
         let (expiry_ms, rest) = text.split_once(' ')?;
         let (_key, json) = rest.split_once(' ')?;
-        let remaining_ms = expiry_ms.parse::<u64>().ok()?.saturating_sub(now_ms);
+        let expiry_ms: u64 = expiry_ms.parse().ok()?;
+        let remaining = Duration::from_millis(expiry_ms.saturating_sub(now_ms));
         let lease = serde_json::from_str(json).ok()?;
-        Some(Self { lease, remaining: Duration::from_millis(remaining_ms) })
+        Some(Self { lease, expiry_ms, remaining })
     }
 
-    fn is_valid(&self) -> bool {
+    pub(crate) fn is_valid(&self) -> bool {
         !self.remaining.is_zero()
     }
 }
