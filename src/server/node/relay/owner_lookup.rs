@@ -232,6 +232,11 @@ impl<'a> OwnerLookup<'a> {
         }
 
         let error = match failure {
+            // The store names an owner that this node does not see, as during a handover. That passes, so
+            // the client must not be sent elsewhere.
+            RelayError::Local(NodeError::OwnedElsewhere { owner, .. }) => {
+                NodeError::Unreachable { owner }
+            }
             RelayError::Local(error) if error.has_moved() => error,
             RelayError::Local(error @ NodeError::LeaseExpired) if self.may_recover_soon() => error,
             RelayError::Local(error) => return Err(error),
