@@ -1,6 +1,6 @@
 //! A store that can fill up, stall or lose messages.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
@@ -13,8 +13,8 @@ use weir_runtime::clock::Clock;
 use weir_store::feed_log::FeedLog;
 use weir_store::folder::FolderStorage;
 use weir_store::{
-    AcquireOutcome, Cluster, SessionLog, SharedSecret, StorageError, StorageWrite, StoredSession,
-    WriteFailures, fail_all,
+    AcquireOutcome, Cluster, Inventory, SessionLog, SharedSecret, StorageError, StorageWrite,
+    StoredSession, WriteFailures, fail_all,
 };
 
 /// A folder store that successive nodes can share, and whose writes fail as on a full disk while
@@ -77,6 +77,10 @@ impl SessionLog for SharedStorage {
         change: Option<RosterChange>,
     ) -> Result<Roster, StorageError> {
         self.inner.lock().unwrap().roster(tenant, change)
+    }
+
+    fn all_rosters(&mut self, known: &BTreeSet<Tenant>) -> Result<Inventory<Roster>, StorageError> {
+        self.inner.lock().unwrap().all_rosters(known)
     }
 
     fn feeds(&self, clock: &Clock, time_to_live: Duration) -> Box<dyn FeedLog> {

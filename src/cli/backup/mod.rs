@@ -1,7 +1,8 @@
-//! `weir backup` and `weir restore`, which export and import one session at a time over HTTP,
+//! `weir backup` and `weir restore`, which export and import one item at a time over HTTP,
 //! and `weir serve --restore`.
 
 mod create;
+mod item;
 mod list;
 mod restore;
 mod server;
@@ -13,22 +14,21 @@ use std::process::ExitCode;
 
 use clap::Args;
 use clap::builder::{PathBufValueParser, TypedValueParser};
-use create::OnDamage;
 use server::Server;
 pub(crate) use startup::restore_at_startup;
-use weir_protocol::storage::backup::{BackupError, qualified_name};
-use weir_protocol::storage::record::SessionRecord;
+use weir_node::OnDamage;
+use weir_protocol::storage::backup::BackupError;
 
 use crate::cli::api_client::ApiError;
 use crate::cli::{OutputFormat, fail};
 
-/// Write the live sessions of a server or cluster to a file
+/// Write the live sessions, feeds and agent keys to a file
 ///
 /// The API key or token is read from the environment variable WEIR_KEY. It needs the permission
 /// `admin`. The backup is written to FILE.partial, and replaces FILE only if it is complete. On
 /// standard output, an incomplete backup has no checksum, so `weir restore` rejects it.
 ///
-/// Exits with code 0 if the backup is complete, 1 if it lacks some sessions, and 2 if no backup was
+/// Exits with code 0 if the backup is complete, 1 if it lacks something, and 2 if no backup was
 /// written. An empty backup never replaces one that has sessions.
 #[derive(Debug, Args)]
 pub(crate) struct BackupArguments {
@@ -39,18 +39,18 @@ pub(crate) struct BackupArguments {
     #[arg(default_value = "http://127.0.0.1:3000", env = "WEIR_URL")]
     url: String,
     /// Include each damaged session at its last intact version, and print that version. Its later
-    /// updates are missing from the backup
+    /// updates are missing from the backup. Leave out unreadable keys and feed updates, with a warning
     #[arg(long)]
     salvage: bool,
 }
 
-/// Load the sessions of a backup into a server, or list them
+/// Load a backup into a server, or list its contents
 ///
 /// The API key or token is read from the environment variable WEIR_KEY. It needs the permission
 /// `admin`. The whole backup is checked first, for which a pipe is copied to $TMPDIR. Existing
-/// sessions are never replaced.
+/// sessions, feeds and agent keys are never replaced.
 ///
-/// Exits with code 0 if all sessions were restored and are durable, 1 if some were not, and 2 if the
+/// Exits with code 0 if everything was restored and is durable, 1 if something was not, and 2 if the
 /// backup or the server cannot be used.
 #[derive(Debug, Args)]
 pub(crate) struct RestoreArguments {
@@ -60,11 +60,11 @@ pub(crate) struct RestoreArguments {
     /// URL of any node
     #[arg(default_value = "http://127.0.0.1:3000", env = "WEIR_URL")]
     url: String,
-    /// Restore only this session. One without a name has its former internal ID as NAME. Repeat the
-    /// flag for several
+    /// Restore only this session. One without a name has its former internal ID as NAME.
+    /// `feed:TENANT/NAME` selects a feed, and `keys:TENANT` agent keys. Repeat the flag for several
     #[arg(long, value_name = "TENANT/NAME")]
     only: Vec<String>,
-    /// Check the backup and list its sessions, without contacting a server
+    /// Check the backup and list its contents, without contacting a server
     #[arg(long, conflicts_with = "only")]
     list: bool,
 }
@@ -76,9 +76,11 @@ pub(crate) enum Error {
     #[error(transparent)]
     Backup(#[from] BackupError),
     #[error(
-        "this backup has sessions, but the server has none; check the URL, or use another file"
+        "this backup has sessions or other data, but the server has none; check the URL, or use another file"
     )]
     WouldBeEmptied,
+    #[error("the server cannot export feeds and agent keys; use `weir backup` of its own version")]
+    EarlierServer,
     #[error("cannot copy it to a temporary file: {0}; set TMPDIR to a directory with enough space")]
     TemporaryFile(io::Error),
     #[error("it was deleted and created again before each export; repeat the backup")]
@@ -138,9 +140,4 @@ fn reject_url(path: PathBuf) -> Result<PathBuf, &'static str> {
 
 fn is_standard_stream(path: &Path) -> bool {
     path.as_os_str() == "-"
-}
-
-/// Returns `TENANT/NAME`.
-fn name_of(record: &SessionRecord) -> String {
-    qualified_name(&record.tenant, record.stream.name.unwrap_or(record.session.into()))
 }

@@ -1,4 +1,4 @@
-//! `weir restore`. It reads the backup twice: to check all of it, and to import its sessions.
+//! `weir restore`. It reads the backup twice: to check all of it, and to import its items.
 
 use std::fs::File;
 use std::io::{self, BufReader, Seek};
@@ -6,29 +6,34 @@ use std::path::Path;
 use std::process::ExitCode;
 use std::sync::Once;
 
-use weir_protocol::storage::backup::{BackupReader, to_export};
+use bytes::Bytes;
+use weir_protocol::storage::backup::{
+    BackupReader, ImportedFeed, ImportedKeys, ItemKind, to_export,
+};
 
-use super::list::{open, summarize};
+use super::item::{Item, read_items};
+use super::list::open;
 use super::server::Server;
 use super::{Error, is_standard_stream};
 use crate::cli::api_client::ApiError;
 
 pub(crate) async fn run(server: &Server, path: &Path, only: &[String]) -> Result<ExitCode, Error> {
     let mut file = open_seekable(path)?;
-    let sessions = summarize(&mut BackupReader::new(BufReader::new(&file))?)?;
+    let items = read_items(&mut BackupReader::new(BufReader::new(&file))?)?;
     // Checks the URL, the permission and the store before anything changes.
-    server.sessions().await?;
+    server.manifest().await?;
     file.rewind()?;
     let mut reader = BackupReader::new(BufReader::new(&file))?;
     let mut is_complete = true;
-    let mut names = sessions.iter().map(|session| &session.name);
-    while let Some((line, name)) = reader.next_session()?.zip(names.next()) {
-        if only.is_empty() || only.contains(name) {
-            is_complete &= import(server, name, to_export(&reader.header, &line)).await;
+    let mut remaining = items.iter();
+    while let Some((line, item)) = reader.next_item()?.zip(remaining.next()) {
+        if only.is_empty() || only.contains(&item.name) {
+            let export = to_export(&reader.header.for_kind(item.kind()), &line);
+            is_complete &= restore(server, item, export.into()).await;
         }
     }
-    for name in only.iter().filter(|name| sessions.iter().all(|session| session.name != **name)) {
-        errln!("error: the backup has no session `{name}`; `weir restore --list` shows its names");
+    for name in only.iter().filter(|name| items.iter().all(|item| item.name != **name)) {
+        errln!("error: the backup has no `{name}`; `weir restore --list` shows its names");
         is_complete = false;
     }
     Ok(if is_complete { ExitCode::SUCCESS } else { ExitCode::FAILURE })
@@ -45,20 +50,13 @@ pub(super) fn open_seekable(path: &Path) -> Result<File, Error> {
     Ok(copy)
 }
 
-/// Imports one session, reports the outcome, and returns whether it succeeded.
-async fn import(server: &Server, name: &str, export: Vec<u8>) -> bool {
-    static STORE_WARNING: Once = Once::new();
+/// Imports one item, reports the outcome, and returns whether it succeeded.
+async fn restore(server: &Server, item: &Item, export: Bytes) -> bool {
+    let name = &item.name;
     let bytes = export.len();
-    let result = server.import(export.into()).await;
+    let result = import(server, item, export).await;
     match &result {
-        Ok(status) => {
-            outln!("restored {name} as {}", status.internal_id);
-            if status.durability.is_none() {
-                STORE_WARNING.call_once(|| {
-                    errln!("warning: the server has no store, so a restart loses its sessions");
-                });
-            }
-        }
+        Ok(()) => {}
         // The server closes the connection before the client has read its error.
         Err(ApiError::Unreachable { error, .. }) => errln!(
             "error: cannot restore {name} ({bytes} bytes): {error}; check that the server is \
@@ -67,4 +65,44 @@ async fn import(server: &Server, name: &str, export: Vec<u8>) -> bool {
         Err(error) => errln!("error: cannot restore {name} ({bytes} bytes): {error}"),
     }
     result.is_ok()
+}
+
+async fn import(server: &Server, item: &Item, export: Bytes) -> Result<(), ApiError> {
+    let name = &item.name;
+    let warning = match item.kind() {
+        ItemKind::AgentKeys => keys_warning(&server.import_keys(export).await?),
+        ItemKind::Feed => feed_warning(&server.import_feed(export).await?),
+        ItemKind::Session => return import_session(server, name, export).await,
+    };
+    outln!("restored {name}");
+    if let Some(warning) = warning {
+        errln!("warning: {name}: {warning}");
+    }
+    Ok(())
+}
+
+async fn import_session(server: &Server, name: &str, export: Bytes) -> Result<(), ApiError> {
+    static STORE_WARNING: Once = Once::new();
+    let status = server.import(export).await?;
+    outln!("restored {name} as {}", status.internal_id);
+    if status.durability.is_none() {
+        STORE_WARNING.call_once(|| {
+            errln!("warning: the server has no store, so a restart loses its sessions");
+        });
+    }
+    Ok(())
+}
+
+pub(super) fn keys_warning(ImportedKeys { skipped_agents }: &ImportedKeys) -> Option<String> {
+    (!skipped_agents.is_empty()).then(|| {
+        format!(
+            "the keys of {skipped_agents:?} were not registered, because these names have other \
+             keys or the server has `--agents`"
+        )
+    })
+}
+
+pub(super) fn feed_warning(ImportedFeed { dropped_updates }: &ImportedFeed) -> Option<String> {
+    (*dropped_updates > 0)
+        .then(|| format!("the feed is full, so its oldest updates were dropped: {dropped_updates}"))
 }

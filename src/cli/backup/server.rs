@@ -3,10 +3,14 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use serde::de::DeserializeOwned;
+use weir_node::OnDamage;
 use weir_policy::ids::SessionId;
 use weir_protocol::problem::ProblemKind::{self, *};
 use weir_protocol::status::SessionStatus;
-use weir_protocol::storage::backup::{BackupManifest, EXPORT_MEDIA_TYPE, ManifestEntry};
+use weir_protocol::storage::backup::{
+    BackupManifest, EXPORT_MEDIA_TYPE, ImportedFeed, ImportedKeys, ManifestFeed,
+};
 use weir_runtime::clock::Clock;
 
 use crate::cli::api_client::{ApiClient, ApiError};
@@ -25,7 +29,7 @@ const READ_ERRORS: [ProblemKind; 6] = [
     TenantOverQuota,
     OwnerUnreachable,
 ];
-/// The errors after which an import has certainly created no session. A store can hold more sessions
+/// The errors after which an import has certainly created nothing. A store can hold more sessions
 /// than fit in memory, and those that were just imported take a while to become evictable.
 pub(super) const IMPORT_ERRORS: [ProblemKind; 4] =
     [Busy, TooManySessions, InsufficientMemory, TenantOverQuota];
@@ -37,24 +41,55 @@ impl Server {
         Self(ApiClient::new(url, TIMEOUT))
     }
 
-    pub(crate) async fn sessions(&self) -> Result<Vec<ManifestEntry>, ApiError> {
-        let send = async || self.0.get_json::<BackupManifest>("/api/v1/backup-manifest").await;
-        Ok(retry(&READ_ERRORS, send).await?.sessions)
+    pub(crate) async fn manifest(&self) -> Result<BackupManifest, ApiError> {
+        retry(&READ_ERRORS, async || self.0.get_json("/api/v1/backup-manifest").await).await
     }
 
-    pub(crate) async fn export(&self, session: SessionId) -> Result<Bytes, ApiError> {
-        let path = format!("/api/v1/sessions/{session}/export");
-        retry(&READ_ERRORS, async || self.0.get(&path, MAX_EXPORT_BYTES).await).await
+    pub(crate) async fn export(
+        &self,
+        session: SessionId,
+        on_damage: OnDamage,
+    ) -> Result<Bytes, ApiError> {
+        self.download(&format!("/api/v1/sessions/{session}/export"), vec![], on_damage).await
     }
 
-    /// Exports a damaged session at the last version that is intact.
-    pub(crate) async fn salvage(&self, session: SessionId) -> Result<Bytes, ApiError> {
-        let path = format!("/api/v1/sessions/{session}/export?salvage=true");
+    pub(crate) async fn export_feed(
+        &self,
+        ManifestFeed { tenant, name }: &ManifestFeed,
+        on_damage: OnDamage,
+    ) -> Result<Bytes, ApiError> {
+        let path = format!("/api/v1/feeds/{name}/export");
+        self.download(&path, vec![("tenant", tenant)], on_damage).await
+    }
+
+    async fn download(
+        &self,
+        path: &str,
+        mut query: Vec<(&str, &str)>,
+        on_damage: OnDamage,
+    ) -> Result<Bytes, ApiError> {
+        if on_damage == OnDamage::Salvage {
+            query.push(("salvage", "true"));
+        }
+        let query = serde_urlencoded::to_string(query).expect("pairs of strings can be encoded");
+        let path = if query.is_empty() { path.to_owned() } else { format!("{path}?{query}") };
         retry(&READ_ERRORS, async || self.0.get(&path, MAX_EXPORT_BYTES).await).await
     }
 
     pub(crate) async fn import(&self, export: Bytes) -> Result<SessionStatus, ApiError> {
-        let send = async || self.0.post("/api/v1/import", EXPORT_MEDIA_TYPE, export.clone()).await;
+        self.upload("/api/v1/import", export).await
+    }
+
+    pub(crate) async fn import_feed(&self, export: Bytes) -> Result<ImportedFeed, ApiError> {
+        self.upload("/api/v1/import/feed", export).await
+    }
+
+    pub(crate) async fn import_keys(&self, export: Bytes) -> Result<ImportedKeys, ApiError> {
+        self.upload("/api/v1/import/agent-keys", export).await
+    }
+
+    async fn upload<T: DeserializeOwned>(&self, path: &str, export: Bytes) -> Result<T, ApiError> {
+        let send = async || self.0.post(path, EXPORT_MEDIA_TYPE, export.clone()).await;
         retry(&IMPORT_ERRORS, send).await
     }
 }

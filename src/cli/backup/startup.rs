@@ -4,13 +4,15 @@
 //!
 //! | the store has | action |
 //! |---|---|
-//! | no session | import the backup |
+//! | no session, and none of the backup's feeds or tenants with keys | import the backup |
 //! | every named session of the backup | none, because the restore has completed earlier |
 //! | anything else | fail, because an interrupted restore looks like a later deletion |
 //!
 //! Sessions without a name cannot be recognized in the store. They are imported first, so the
-//! named ones prove that they were imported too.
+//! named ones prove that they were imported too. Sessions prove the same of the keys and feeds, which
+//! may since have been removed or have expired. Only a backup without sessions is compared by those.
 
+use std::collections::BTreeSet;
 use std::fs::File;
 use std::io::{BufReader, Seek};
 use std::path::Path;
@@ -20,14 +22,16 @@ use weir_node::Node;
 use weir_policy::access::Permission;
 use weir_policy::names::{NameError, NameKey};
 use weir_protocol::problem::Problem;
-use weir_protocol::storage::backup::{BackupError, BackupReader, to_export};
+use weir_protocol::storage::backup::{
+    BackupError, BackupManifest, BackupReader, ItemKind, decode_feed, decode_roster, to_export,
+};
 use weir_runtime::clock::Clock;
 use weir_session::error::NodeError;
 use weir_session::import::ImportedSession;
 
 use super::Error;
-use super::list::{SessionSummary, summarize};
-use super::restore::open_seekable;
+use super::item::{Contents, Item, read_items};
+use super::restore::{feed_warning, keys_warning, open_seekable};
 use super::server::{IMPORT_ERRORS, MAX_RETRIES, RETRY_INTERVAL};
 
 #[derive(Debug, thiserror::Error)]
@@ -39,98 +43,151 @@ pub(crate) enum StartupError {
     #[error(transparent)]
     Node(#[from] NodeError),
     #[error(
-        "the store is not empty, but lacks the session {name}\nhint: if an earlier restore was \
+        "the store is not empty, but lacks {name}\nhint: if an earlier restore was \
          interrupted, start again with an empty store; if it completed, remove --restore"
     )]
     StoreDiffers { name: String },
-    #[error("session {name}: {detail}\nhint: fix the cause, and start again with an empty store")]
+    #[error("{name}: {detail}\nhint: fix the cause, and start again with an empty store")]
     Rejected { name: String, detail: String },
 }
 
-/// A backup whose checksum and sessions are valid.
+/// A backup whose checksum and items are valid.
 struct Backup {
     file: File,
-    sessions: Vec<SessionSummary>,
+    items: Vec<Item>,
 }
 
 /// Imports the backup at `path`, unless the store of `node` has its sessions already.
 ///
 /// # Errors
 /// Fails without changing the store if the backup is invalid or the store has other contents. If
-/// a session is rejected, those before it stay in the store.
+/// an item is rejected, those before it stay in the store.
 pub(crate) async fn restore_at_startup(node: &Node, path: &Path) -> Result<(), StartupError> {
     let path = path.to_owned();
     let backup = run_blocking(move || Backup::open(&path)).await?;
 
-    let stored = node.backup_manifest().await?.sessions.len();
-    if stored > 0 {
-        backup.check_restored(node, stored).await?;
+    let stored = node.backup_manifest(BTreeSet::new()).await?;
+    if !stored.sessions.is_empty() || backup.items.iter().any(|item| is_listed(item, &stored)) {
+        backup.check_restored(node, &stored).await?;
         tracing::warn!(
             event = "configuration",
-            "nothing was restored, because the store already has sessions with all names of the \
-             backup; remove --restore, or start with an empty store"
+            "nothing was restored, because the store already has all names of the backup; remove \
+             --restore, or start with an empty store"
         );
         return Ok(());
     }
 
-    backup.import(node, |session| session.key.is_none()).await?;
-    backup.import(node, |session| session.key.is_some()).await?;
-    let count = backup.sessions.len();
+    backup.import(node, |item| item.session_key().is_none()).await?;
+    backup.import(node, |item| item.session_key().is_some()).await?;
+    let count = backup.sessions().count();
     tracing::info!(event = "store_loaded", "sessions restored from the backup: {count}");
     Ok(())
+}
+
+/// Returns whether `item` is a feed that `stored` lists, or the keys of a tenant that has some there.
+fn is_listed(item: &Item, stored: &BackupManifest) -> bool {
+    match &item.contents {
+        Contents::AgentKeys { tenant, .. } => {
+            stored.agent_keys.iter().any(|roster| roster.tenant == *tenant)
+        }
+        Contents::Feed { feed, .. } => stored.feeds.contains(feed),
+        Contents::Session(_) => false,
+    }
 }
 
 impl Backup {
     fn open(path: &Path) -> Result<Self, Error> {
         let file = open_seekable(path)?;
-        let sessions = summarize(&mut BackupReader::new(BufReader::new(&file))?)?;
-        Ok(Self { file, sessions })
+        let items = read_items(&mut BackupReader::new(BufReader::new(&file))?)?;
+        Ok(Self { file, items })
     }
 
-    /// Checks that the store of `node`, which has `stored` sessions, has those of this backup.
-    async fn check_restored(&self, node: &Node, stored: usize) -> Result<(), StartupError> {
-        let differs =
-            |session: &SessionSummary| StartupError::StoreDiffers { name: session.name.clone() };
+    fn sessions(&self) -> impl Iterator<Item = &Item> {
+        self.items.iter().filter(|item| item.kind() == ItemKind::Session)
+    }
+
+    /// Checks that this backup has been restored into the store of `node`, which has `stored`.
+    async fn check_restored(
+        &self,
+        node: &Node,
+        stored: &BackupManifest,
+    ) -> Result<(), StartupError> {
+        match self.first_missing(node, stored).await? {
+            Some(item) => Err(StartupError::StoreDiffers { name: item.name.clone() }),
+            None => Ok(()),
+        }
+    }
+
+    async fn first_missing(
+        &self,
+        node: &Node,
+        stored: &BackupManifest,
+    ) -> Result<Option<&Item>, NodeError> {
+        if self.sessions().next().is_none() {
+            let is_ignored =
+                |item: &Item| item.kind() == ItemKind::AgentKeys && node.has_static_roster();
+            return Ok(self
+                .items
+                .iter()
+                .find(|item| !is_listed(item, stored) && !is_ignored(item)));
+        }
 
         // Without any name, only the number of sessions can be compared.
-        if self.sessions.iter().all(|session| session.key.is_none()) {
-            return match self.sessions.get(stored) {
-                Some(first_missing) => Err(differs(first_missing)),
-                None => Ok(()),
-            };
+        if self.sessions().all(|session| session.session_key().is_none()) {
+            return Ok(self.sessions().nth(stored.sessions.len()));
         }
 
-        for session in &self.sessions {
-            if let Some(key) = &session.key
+        for session in self.sessions() {
+            if let Some(key) = session.session_key()
                 && !exists(node, key).await?
             {
-                return Err(differs(session));
+                return Ok(Some(session));
             }
         }
-        Ok(())
+        Ok(None)
     }
 
-    /// Imports the selected sessions, with one in memory at a time.
+    /// Imports the selected items, with one in memory at a time.
     async fn import(
         &self,
         node: &Node,
-        is_selected: fn(&SessionSummary) -> bool,
+        is_selected: fn(&Item) -> bool,
     ) -> Result<(), StartupError> {
         let mut reader = self.read_from_start()?;
-        for session in &self.sessions {
+        for item in &self.items {
             let line;
-            (line, reader) = run_blocking(move || (reader.next_session(), reader)).await;
+            (line, reader) = run_blocking(move || (reader.next_item(), reader)).await;
             let line = line?.ok_or(BackupError::Damaged)?;
-            if !is_selected(session) {
+            if !is_selected(item) {
                 continue;
             }
 
-            let header = reader.header.clone();
-            let export = run_blocking(move || Arc::new(to_export(&header, &line))).await;
-            import_with_retries(node, &export).await.map_err(|problem| StartupError::Rejected {
-                name: session.name.clone(),
-                detail: problem.detail,
-            })?;
+            let imported = match item.kind() {
+                ItemKind::AgentKeys => {
+                    let (tenant, keys) = run_blocking(move || decode_roster(&line)).await?;
+                    let imported = node.import_keys(tenant, keys).await;
+                    imported.map(|imported| keys_warning(&imported)).map_err(Problem::from)
+                }
+                ItemKind::Feed => {
+                    let feed = run_blocking(move || decode_feed(&line)).await?;
+                    let imported = node.import_feed(feed).await;
+                    imported.map(|imported| feed_warning(&imported)).map_err(Problem::from)
+                }
+                ItemKind::Session => {
+                    let header = reader.header.clone();
+                    let export = run_blocking(move || Arc::new(to_export(&header, &line))).await;
+                    import_with_retries(node, &export).await.map(|()| None)
+                }
+            };
+
+            let name = item.name.clone();
+            match imported {
+                Ok(None) => {}
+                Ok(Some(warning)) => tracing::warn!(event = "configuration", "{name}: {warning}"),
+                Err(problem) => {
+                    return Err(StartupError::Rejected { name, detail: problem.detail });
+                }
+            }
         }
         Ok(())
     }

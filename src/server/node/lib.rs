@@ -44,6 +44,7 @@ use crate::actors::verifier::Verifier;
 pub use crate::api::admission::{NewSession, OpenedSession};
 pub use crate::api::agents::AgentError;
 use crate::api::agents::Agents;
+pub use crate::api::backup::OnDamage;
 pub use crate::api::creation::Creation;
 use crate::api::creation::CreationLocks;
 pub use crate::api::slots::Slot;

@@ -3,6 +3,7 @@
 //!
 //! Messages to and from sessions are in `session/messages.rs`.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use actix::{Message, Recipient};
@@ -25,7 +26,7 @@ use weir_session::error::NodeError;
 use weir_session::handle::SessionHandle;
 use weir_session::messages::{ImportedState, RestoredState, RunQuantum, RunSetup};
 use weir_solver::Solver;
-use weir_store::{AcquireOutcome, Contact, NodeAddress, StorageError, StoredSession};
+use weir_store::{AcquireOutcome, Contact, Inventory, NodeAddress, StorageError, StoredSession};
 use weir_stream::frame_channel::FrameSender;
 
 use crate::unreadable::Unreadable;
@@ -351,6 +352,13 @@ pub(crate) struct RequireFormat(pub u8);
 pub(crate) struct SyncRoster {
     pub tenant: Tenant,
     pub change: Option<RosterChange>,
+}
+
+/// Node → SessionStore: returns the rosters of all tenants.
+#[derive(Debug, Message)]
+#[rtype(result = "Result<Inventory<Roster>, StorageError>")]
+pub(crate) struct ListRosters {
+    pub known: BTreeSet<Tenant>,
 }
 
 /// Node → SessionStore: applies `change`, if any, to a name in the shared store, and returns its

@@ -284,7 +284,7 @@ impl From<NodeError> for Problem {
                 let is_full = error == RosterError::Full;
                 problem(if is_full { Kind::TooManyAgents } else { Kind::AgentConflict }).with_hint(
                     "remove an agent with `DELETE /api/v1/swarm/agents/{node_id}`, and \
-                     import the session again",
+                     repeat the import",
                 )
             }
             Error::NotLive => problem(Kind::NotLive).with_hint(
@@ -364,6 +364,10 @@ impl From<NodeError> for Problem {
                     "retry; if this persists, make room for that session on the server, or delete it",
                 )
             }
+            Error::Feed(FeedError::Exists(_)) => problem(Kind::FeedExists)
+                .with_hint("to replace it, first delete it and the sessions that follow it"),
+            Error::Feed(FeedError::Damaged { .. }) => problem(Kind::FeedDamaged)
+                .with_hint("delete the feed, or save its other updates with `weir backup --salvage`"),
             Error::Feed(FeedError::Overrun(_)) => temporary(Kind::Busy, SHORT_RETRY),
             Error::Feed(FeedError::Store(_)) => temporary(Kind::StoreUnavailable, LONG_RETRY)
                 .with_hint("retry later; meanwhile, `settled=0` reads the current iterate"),

@@ -11,14 +11,20 @@
 //! Each follower has a *hold* on its feed, like a replication slot in PostgreSQL: a position that
 //! its durable cursor has reached. An append never drops an entry after a hold, and a feed or a
 //! tombstone with a hold does not expire.
+//!
+//! The entries of a feed that is restored from a backup have the positions 1, 2 and so on. Every cursor
+//! is past those, so they detect duplicates, but no follower reads them. That includes a follower whose
+//! hold was lost along with the feed, and which has applied them already.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 use weir_policy::access::Tenant;
 use weir_policy::ids::{FeedName, FeedPosition};
 use weir_protocol::feeds::FeedSummary;
 pub use weir_protocol::feeds::{FollowerId, Hold};
+
+use crate::Inventory;
 
 /// Maximum number of feeds per tenant.
 pub const MAX_FEEDS: usize = 32;
@@ -36,7 +42,7 @@ pub const ENTRY_OVERHEAD_BYTES: usize = 192;
 pub(crate) const PAGE_BYTES: usize = 256 << 10;
 
 /// Storage for all tenants' feeds: named, append-only logs of updates that sessions follow. Calls
-/// block on disk or network I/O. Only `append` fails because Redis is full.
+/// block on disk or network I/O. Only `append` and `restore` fail because Redis is full.
 pub trait FeedLog: Send {
     /// Appends `entries` in order, skipping those whose idempotency key is still in the feed.
     /// Creates the feed if necessary. New entries are accepted only if the tenant's feeds then
@@ -50,6 +56,18 @@ pub trait FeedLog: Send {
         entries: Vec<NewEntry>,
         max_bytes: u64,
     ) -> Result<AppendResult, FeedError>;
+
+    /// Creates a feed with all of `entries`, or not at all. They must fit into [`MAX_FEED_BYTES`]. The
+    /// other limits are those of [`append`](Self::append).
+    ///
+    /// # Errors
+    /// [`FeedError::Exists`] if the feed exists, or its tombstone has a hold. See also [`FeedError`].
+    fn restore(
+        &mut self,
+        feed: &FeedId,
+        entries: Vec<NewEntry>,
+        max_bytes: u64,
+    ) -> Result<(), FeedError>;
 
     /// Returns a page of the entries that follow `after`.
     ///
@@ -106,6 +124,15 @@ pub trait FeedLog: Send {
     /// # Errors
     /// Returns [`FeedError::Store`] if the store fails.
     fn list(&mut self, tenant: &Tenant) -> Result<Vec<FeedSummary>, FeedError>;
+
+    /// Returns the feeds of all tenants. `known` identifies those that lack their tenant's name.
+    ///
+    /// # Errors
+    /// Returns [`FeedError::Store`] if the store fails.
+    fn list_all(
+        &mut self,
+        known: &BTreeSet<Tenant>,
+    ) -> Result<Inventory<Vec<FeedSummary>>, FeedError>;
 
     /// Replaces a feed with a tombstone, which frees its entries and idempotency keys, but keeps
     /// its holds. Does nothing if there is no such feed.
@@ -224,4 +251,10 @@ pub enum FeedError {
     /// either all were appended or none.
     #[error("cannot access the feed in the store: {0}")]
     Store(String),
+    /// The feed cannot be restored. Nothing has changed.
+    #[error("feed `{0}` exists or has followers, so it was not replaced")]
+    Exists(FeedName),
+    /// The feed cannot be exported, because the records of `count` updates are corrupt.
+    #[error("feed `{feed}` has damaged updates in the store: {count}")]
+    Damaged { feed: FeedName, count: usize },
 }

@@ -10,6 +10,7 @@ mod cluster;
 mod error;
 pub mod feed_log;
 pub mod folder;
+mod inventory;
 pub mod layout;
 pub mod local_feeds;
 pub mod redis;
@@ -17,6 +18,7 @@ mod session_log;
 
 pub use cluster::{Cluster, Contact, LeaseRenewal, LeaseStore, NodeAddress, Peer};
 pub use error::{StorageError, WriteFailures};
+pub use inventory::Inventory;
 pub use session_log::{
     AcquireOutcome, SessionLog, SharedSecret, StorageWrite, StoredSession, fail_all,
 };

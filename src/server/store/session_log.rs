@@ -1,5 +1,6 @@
 //! [`SessionLog`]: the records of sessions, and what else every store holds.
 
+use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
@@ -11,6 +12,7 @@ use weir_runtime::clock::Clock;
 use crate::cluster::{Cluster, NodeAddress};
 use crate::error::{StorageError, WriteFailures};
 use crate::feed_log::FeedLog;
+use crate::inventory::Inventory;
 
 /// A durable store for the records of sessions. Calls block on disk or network I/O.
 ///
@@ -63,6 +65,9 @@ pub trait SessionLog: Send {
         tenant: &Tenant,
         change: Option<RosterChange>,
     ) -> Result<Roster, StorageError>;
+
+    /// Returns the rosters of all tenants. `known` identifies those that lack their tenant's name.
+    fn all_rosters(&mut self, known: &BTreeSet<Tenant>) -> Result<Inventory<Roster>, StorageError>;
 
     /// Returns the backend's feed log, which is opened on first use. A feed without followers expires
     /// after `time_to_live` without a write.

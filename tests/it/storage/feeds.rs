@@ -9,7 +9,9 @@ use weir_store::folder::FolderStorage;
 use weir_store::local_feeds::LocalFeeds;
 
 use crate::support::storage::HOUR;
-use crate::support::storage::feeds::{NO_LIMIT, check_feed_contract, check_limits, entry, feed};
+use crate::support::storage::feeds::{
+    NO_LIMIT, check_feed_contract, check_limits, check_restore, entry, feed,
+};
 use crate::support::storage::holds::{
     check_expiry_of_held_feeds, check_held_tombstone, check_holds,
 };
@@ -42,6 +44,12 @@ fn reopen_feeds(folder: &Path) -> Box<dyn FeedLog> {
 fn folder_satisfies_feed_log_contract() {
     let directory = tempfile::tempdir().unwrap();
     check_feed_contract(|| reopen_feeds(directory.path()));
+}
+
+#[test]
+fn folder_restores_a_feed_whole_or_not_at_all() {
+    let directory = tempfile::tempdir().unwrap();
+    check_restore(|| reopen_feeds(directory.path()));
 }
 
 #[test]

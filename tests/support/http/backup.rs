@@ -61,18 +61,20 @@ pub(crate) fn session_count(server: SocketAddr) -> usize {
     read(server, "").json()["sessions"].as_array().unwrap().len()
 }
 
-/// Returns the rows that `weir restore --list` prints for the sessions, split into words.
+/// Returns the rows that `weir restore --list` prints, split into words.
 pub(crate) fn list(file: &Path) -> Vec<Vec<String>> {
     let mut command = Command::new(env!("CARGO_BIN_EXE_weir"));
     let output = command.args(["restore", "--list"]).arg(file).output().unwrap();
     assert!(output.status.success(), "{output:?}");
     let text = String::from_utf8(output.stdout).unwrap();
-    let rows = text.lines().filter(|line| line.contains('/'));
+    let rows = text.lines().filter(|line| line.contains('/') || line.contains("keys:"));
     rows.map(|row| row.split_whitespace().map(str::to_owned).collect()).collect()
 }
 
+/// Returns the names of the sessions in a backup.
 pub(crate) fn listed_names(file: &Path) -> Vec<String> {
-    list(file).into_iter().map(|mut row| row.remove(0)).collect()
+    let names = list(file).into_iter().map(|mut row| row.remove(0));
+    names.filter(|name| !name.contains(':')).collect()
 }
 
 pub(crate) fn delete(server: SocketAddr, session: &str) -> u16 {

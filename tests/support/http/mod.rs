@@ -33,3 +33,4 @@ pub(crate) mod upgrades;
 pub(crate) mod waits;
 pub(crate) mod websocket;
 pub(crate) mod what_if;
+pub(crate) mod whole_backup;

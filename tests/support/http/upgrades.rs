@@ -10,7 +10,7 @@ fn seal(record: &mut [u8]) {
 
 /// Returns a record as the next version of the format would write it.
 pub(crate) fn future_record() -> Vec<u8> {
-    let mut record = roster_to_bytes(&Default::default());
+    let mut record = roster_to_bytes(&Default::default(), &Default::default());
     record[0] += 1;
     seal(&mut record);
     record

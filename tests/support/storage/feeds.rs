@@ -6,11 +6,12 @@ use weir_policy::access::Tenant;
 use weir_policy::ids::{FeedName, FeedPosition};
 use weir_protocol::feeds::FeedSummary;
 use weir_store::feed_log::{
-    AppendOutcome, ENTRY_OVERHEAD_BYTES, Entry, FeedError, FeedId, FeedLog, MAX_FEED_BYTES,
+    AppendOutcome, ENTRY_OVERHEAD_BYTES, Entry, FeedError, FeedId, FeedLog, Hold, MAX_FEED_BYTES,
     MAX_FEEDS, MAX_TOMBSTONES, NewEntry, Page,
 };
 
 use crate::support::storage::HOUR;
+use crate::support::storage::holds::follower;
 
 pub(crate) const NO_LIMIT: u64 = u64::MAX;
 
@@ -102,6 +103,57 @@ pub(crate) fn check_feed_contract(open: impl Fn() -> Box<dyn FeedLog>) {
         log.list(&prices.tenant).unwrap(),
         [FeedSummary { feed: prices.name, position, bytes }]
     );
+}
+
+/// Checks `restore` and `list_all`. Every call to `open` must reopen the same log, which is empty.
+pub(crate) fn check_restore(open: impl Fn() -> Box<dyn FeedLog>) {
+    let prices = feed("a", "prices");
+    // Redis stages these in several parts.
+    let entries = Vec::from_iter((0..2_500).map(|key| NewEntry { key, ..entry(key as u8, 5) }));
+    let bytes = 2_500 * (5 + ENTRY_OVERHEAD_BYTES as u64);
+    let exists = Err(FeedError::Exists(prices.name.clone()));
+
+    let mut log = open();
+    let earlier_cursor = log.append(&feed("b", "other"), vec![], NO_LIMIT).unwrap().head;
+    let over_quota = Err(FeedError::OverQuota { max_bytes: bytes - 1 });
+    assert_eq!(log.restore(&prices, entries.clone(), bytes - 1), over_quota);
+    assert_eq!(log.list(&prices.tenant).unwrap(), []);
+    log.restore(&prices, entries.clone(), bytes).unwrap();
+    drop(log);
+
+    let mut log = open();
+    assert_eq!(log.restore(&prices, vec![], NO_LIMIT), exists);
+    let all = log.list_all(&Default::default()).unwrap().by_tenant;
+    let sizes = all.iter().map(|(tenant, feeds)| (tenant.as_str(), feeds[0].bytes));
+    assert_eq!(Vec::from_iter(sizes), [("a", bytes), ("b", 0)]);
+    let restored = read_all_after(&mut *log, &prices, FeedPosition(0));
+    assert!(restored.iter().map(|entry| &entry.record).eq(entries.iter().map(|new| &new.record)));
+
+    // Every key is known, but not even a follower from before the restore reads its update.
+    let retried = log.append(&prices, entries.clone(), NO_LIMIT).unwrap();
+    let duplicates = restored.iter().map(|entry| AppendOutcome::Duplicate(entry.position));
+    assert_eq!(retried.outcomes, Vec::from_iter(duplicates));
+    assert_eq!(read_all_after(&mut *log, &prices, earlier_cursor), []);
+
+    // New entries follow the head, and displace the restored ones.
+    let large = NewEntry { key: 9_999, ..entry(1, MAX_FEED_BYTES - ENTRY_OVERHEAD_BYTES) };
+    let head = log.append(&prices, vec![large], NO_LIMIT).unwrap().head;
+    let [only] = read_all_after(&mut *log, &prices, FeedPosition(0)).try_into().unwrap();
+    assert_eq!(only.previous, retried.head);
+
+    // A deleted feed can be restored once it has no follower.
+    log.hold(&prices, &[Hold { follower: follower(0), position: head }]).unwrap();
+    log.delete(&prices).unwrap();
+    assert_eq!(log.restore(&prices, entries.clone(), NO_LIMIT), exists);
+    log.release(&prices, &[follower(0)]).unwrap();
+    log.restore(&prices, entries, NO_LIMIT).unwrap();
+    assert_eq!(log.read(&prices, head).unwrap(), Page { head, entries: vec![] });
+
+    for number in 1..MAX_FEEDS {
+        log.restore(&feed("a", &number.to_string()), vec![], NO_LIMIT).unwrap();
+    }
+    let extra = feed("a", "surplus");
+    assert_eq!(log.restore(&extra, vec![], NO_LIMIT), Err(FeedError::TooMany(extra.name)));
 }
 
 fn check_quota(log: &mut dyn FeedLog) {

@@ -57,6 +57,12 @@ fn check_rosters(mut open: impl FnMut() -> Box<dyn SessionLog>) {
     roster("../grid", add("b", 3));
     roster("../grid", Some(RosterChange::Remove("é".into())));
     assert_eq!(roster("../grid", None), only("b", 3));
+
+    roster("emptied", add("c", 4));
+    roster("emptied", Some(RosterChange::Remove("c".into())));
+    let all = open().all_rosters(&Default::default()).unwrap();
+    assert_eq!(all.by_tenant, [(Tenant::new("../grid"), only("b", 3))].into());
+    assert_eq!(all.unreadable, [""; 0]);
 }
 
 /// Checks the `SessionLog` contract. Every call to `open` must reopen the same store.

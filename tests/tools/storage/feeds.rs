@@ -9,7 +9,7 @@ use crate::storage::open_storage;
 use crate::support::redis::Redis;
 use crate::support::storage::HOUR;
 use crate::support::storage::feeds::{
-    NO_LIMIT, check_feed_contract, check_limits, entry, feed, read_all_after,
+    NO_LIMIT, check_feed_contract, check_limits, check_restore, entry, feed, read_all_after,
 };
 use crate::support::storage::holds::{
     check_expiry_of_held_feeds, check_held_tombstone, check_holds, follower,
@@ -21,6 +21,14 @@ fn redis_satisfies_feed_log_contract() {
     let storage = open_storage(&redis, 1, 1);
     check_feed_contract(|| storage.feeds(&Clock::system(), HOUR));
     check_limits(|time_to_live| storage.feeds(&Clock::system(), time_to_live));
+}
+
+#[test]
+fn redis_restores_a_feed_whole_or_not_at_all() {
+    let redis = Redis::start();
+    let storage = open_storage(&redis, 1, 1);
+    check_restore(|| storage.feeds(&Clock::system(), HOUR));
+    assert_eq!(redis.command(&["KEYS", "weir:feeds:*:log:*"]).trim(), "");
 }
 
 #[test]

@@ -4,6 +4,7 @@
 //! API keys, signed links and cached tokens are looked up locally. Any other token is verified with
 //! its issuer. Every operation that uses the settings first reloads the access file if it has changed.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -110,6 +111,11 @@ impl Authenticator {
     pub fn has_identity_provider(&self) -> bool {
         let config = self.loader.reload_if_changed();
         !config.settings.issuers.is_empty() || config.settings.introspection.is_some()
+    }
+
+    /// Returns the tenants that the access file names.
+    pub(super) fn tenants(&self) -> BTreeSet<Tenant> {
+        self.loader.reload_if_changed().settings.tenants()
     }
 
     /// Returns the URLs of the trusted token issuers.

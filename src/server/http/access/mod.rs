@@ -18,6 +18,7 @@ mod signed_link;
 mod token_cache;
 mod tokens;
 
+use std::collections::BTreeSet;
 use std::future::pending;
 use std::ops::Deref;
 use std::rc::Rc;
@@ -461,6 +462,11 @@ impl Access {
             }
         };
         Some(end_frame.boxed_local())
+    }
+
+    /// Returns the tenants that the access file names.
+    pub(crate) fn configured_tenants(&self) -> BTreeSet<Tenant> {
+        self.auth.as_ref().map_or_else(BTreeSet::new, |auth| auth.authenticator.tenants())
     }
 
     /// Creates a signed link that grants read access to `session`. Returns `None` if authentication

@@ -67,13 +67,16 @@ async fn delete(
     access: Access,
 ) -> Result<HttpResponse, HttpProblem> {
     let node = authorize_tenant(&request, &access)?;
-    let feed = FeedName::new(&name).ok_or_else(|| {
-        let detail = format!("`{:.80}` is not a feed name", name.as_str());
-        Problem::new(ProblemKind::NotFound, detail)
-            .with_hint("list the feeds with `GET /api/v1/feeds`")
-    })?;
-    node.delete_feed(feed).await?;
+    node.delete_feed(parse_feed_name(&name)?).await?;
     Ok(HttpResponse::NoContent().finish())
+}
+
+pub(crate) fn parse_feed_name(name: &str) -> Result<FeedName, Problem> {
+    FeedName::new(name).ok_or_else(|| feed_not_found(format!("`{name:.80}` is not a feed name")))
+}
+
+pub(crate) fn feed_not_found(detail: String) -> Problem {
+    Problem::new(ProblemKind::NotFound, detail).with_hint("list the feeds with `GET /api/v1/feeds`")
 }
 
 /// Authorizes the request, and returns the node for the tenant that it names, or else the caller's.

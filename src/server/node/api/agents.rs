@@ -9,7 +9,7 @@
 //! The session's owner authenticates reports itself, so it does not have to trust a node that
 //! relays them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -25,9 +25,10 @@ use weir_runtime::moment::Moment;
 use weir_session::error::NodeError;
 use weir_session::query::GetStatus;
 use weir_session::solve::{SourcedUpdate, UpdateContent};
+use weir_store::Inventory;
 
 use crate::Node;
-use crate::messages::SyncRoster;
+use crate::messages::{ListRosters, SyncRoster};
 
 /// How long a node caches a tenant's roster (its registered agents and their public keys). An agent
 /// removed on another node can keep signing reports for this long, or longer while the store is
@@ -269,6 +270,24 @@ impl Node {
             Some(roster) => Ok(roster),
             None => self.sync_roster(tenant, None).await,
         }
+    }
+
+    /// Returns the keys that have been registered in any tenant. A static roster is not among them.
+    pub(crate) async fn all_rosters(
+        &self,
+        known: BTreeSet<Tenant>,
+    ) -> Result<Inventory<Roster>, NodeError> {
+        if let Some(store) = &self.inner.store {
+            return Ok(store.address.send(ListRosters { known }).await??);
+        }
+
+        let mut inventory = Inventory::default();
+        for (tenant, CachedRoster { roster, .. }) in self.inner.agents.cache().iter() {
+            if !roster.0.is_empty() && !self.has_static_roster() {
+                inventory.by_tenant.insert(tenant.clone(), Roster::clone(roster));
+            }
+        }
+        Ok(inventory)
     }
 
     async fn change_roster(&self, change: RosterChange) -> Result<Arc<Roster>, AgentError> {

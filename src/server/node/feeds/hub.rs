@@ -13,6 +13,7 @@ use tokio::sync::{Notify, OnceCell, watch};
 use weir_policy::idempotency;
 use weir_policy::ids::{FeedPosition, UpdateKey, UpdateSource};
 use weir_protocol::costs::MAX_NAME_BYTES;
+use weir_protocol::storage::backup::{ImportedFeed, RetainedUpdate};
 use weir_protocol::storage::record::{feed_update_from_bytes, feed_update_to_bytes};
 use weir_runtime::environment::Environment;
 use weir_runtime::tasks::race;
@@ -149,6 +150,16 @@ impl FeedHub {
             self.with_log(move |log| log.append(&id, &updates[first..], max_bytes)).await;
         self.wake(feed);
         appended
+    }
+
+    /// Creates a feed with the latest of `updates` that fit into it. See [`FeedLog::restore`].
+    pub(crate) async fn restore(
+        &self,
+        feed: FeedId,
+        updates: Vec<RetainedUpdate>,
+        max_bytes: u64,
+    ) -> Result<ImportedFeed, FeedError> {
+        self.with_log(move |log| log.restore(&feed, updates, max_bytes)).await
     }
 
     /// See [`FeedLog::hold`].
@@ -330,7 +341,7 @@ impl Log {
         for update in updates {
             let edits = update.content.edits_or_empty();
             let entry = NewEntry {
-                key: update.source.as_ref().map_or_else(|| self.key_rng.random(), idempotency_key),
+                key: self.key_for(update.source.as_ref()),
                 content_digest: idempotency::Content::digest(&*edits),
                 record: feed_update_to_bytes(&edits, update.source.as_ref()),
             };
@@ -349,6 +360,34 @@ impl Log {
             }
         }
         Ok(appended)
+    }
+
+    fn restore(
+        &mut self,
+        feed: &FeedId,
+        updates: Vec<RetainedUpdate>,
+        max_bytes: u64,
+    ) -> Result<ImportedFeed, FeedError> {
+        let mut entries = VecDeque::new();
+        for RetainedUpdate { source, content_digest, record } in updates {
+            let key = self.key_for(source.as_ref());
+            entries.push_back(NewEntry { key, content_digest, record });
+        }
+
+        // The records of earlier formats are smaller, so a feed that was full of them has grown.
+        let mut bytes: usize = entries.iter().map(NewEntry::bytes).sum();
+        let mut dropped_updates = 0;
+        while let Some(oldest) = entries.pop_front_if(|_| bytes > MAX_FEED_BYTES) {
+            bytes -= oldest.bytes();
+            dropped_updates += 1;
+        }
+
+        self.entries.restore(feed, entries.into(), max_bytes)?;
+        Ok(ImportedFeed { dropped_updates })
+    }
+
+    fn key_for(&mut self, source: Option<&UpdateSource>) -> u128 {
+        source.map_or_else(|| self.key_rng.random(), idempotency_key)
     }
 
     fn read(&mut self, feed: &FeedId, after: FeedPosition) -> Result<Vec<FeedStep>, FeedError> {

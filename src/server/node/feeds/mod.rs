@@ -21,6 +21,7 @@ use weir_policy::durability::Persistence;
 use weir_policy::ids::{FeedName, SessionId};
 use weir_protocol::feeds::{FeedCursor, FeedSummary};
 use weir_protocol::status::SessionStatus;
+use weir_protocol::storage::backup::{ImportedFeed, RetainedUpdate};
 use weir_session::error::NodeError;
 use weir_session::handle::SessionHandle;
 use weir_session::messages::{FeedProgress, FeedProgressEntry};
@@ -115,6 +116,20 @@ impl Node {
         self.require(Permission::Solve)?;
         let feed = self.feed_id(name);
         Ok(self.inner.feeds.call(move |log| log.delete(&feed)).await?)
+    }
+
+    /// Creates a feed of the caller's tenant with the `updates` from a backup.
+    pub(crate) async fn restore_feed(
+        &self,
+        name: FeedName,
+        updates: Vec<RetainedUpdate>,
+    ) -> Result<ImportedFeed, NodeError> {
+        let feed = self.feed_id(name);
+        // This would wait for the end of a restore at startup, which begins without sessions.
+        if !self.is_restoring() {
+            self.as_server().refresh_holds(&feed).await?;
+        }
+        Ok(self.inner.feeds.restore(feed, updates, self.max_feed_bytes()).await?)
     }
 
     fn feed_id(&self, name: FeedName) -> FeedId {

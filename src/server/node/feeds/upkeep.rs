@@ -77,6 +77,19 @@ impl Node {
         Ok(remaining)
     }
 
+    /// Makes the holds on `feed` those of its current followers, without waiting for the next sweep.
+    pub(super) async fn refresh_holds(&self, feed: &FeedId) -> Result<(), NodeError> {
+        self.hold_unknown_followers().await?;
+        let mut feeds = self.inner.feeds.call(|log| log.followers()).await?;
+        let mut gone = vec![];
+        for follower in feeds.remove(feed).unwrap_or_default() {
+            if self.is_gone(follower.session).await {
+                gone.push(follower);
+            }
+        }
+        self.release_holds(feed.clone(), gone).await
+    }
+
     /// Gives a hold to every stored follower, unless the store is known to have them all. Reads every
     /// stored session once in the life of a store.
     pub(super) async fn hold_unknown_followers(&self) -> Result<(), NodeError> {

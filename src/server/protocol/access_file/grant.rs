@@ -24,7 +24,7 @@ pub(super) struct RawGrant {
 pub struct Grant {
     /// The client whose roles count in Keycloak's `resource_access`.
     audience: Option<String>,
-    tenant: Tenant,
+    pub(super) tenant: Tenant,
     /// The claim that holds a token's tenant. If `None`, all tokens belong to `tenant`.
     tenant_claim: Option<String>,
     /// The most that a token can get.

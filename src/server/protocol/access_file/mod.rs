@@ -9,7 +9,7 @@ mod credentials;
 mod grant;
 mod limits;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
 
@@ -136,6 +136,15 @@ where
 }
 
 impl AccessSettings {
+    /// Returns the tenants that the file names. A token's claim can name others.
+    pub fn tenants(&self) -> BTreeSet<Tenant> {
+        let of_keys = self.keys.values().map(|entry| &entry.caller.tenant);
+        let of_issuers = self.issuers.iter().map(|issuer| &issuer.grant.tenant);
+        let of_introspection = self.introspection.iter().map(|endpoint| &endpoint.grant.tenant);
+        let with_quotas = self.quotas.tenants.keys();
+        of_keys.chain(of_issuers).chain(of_introspection).chain(with_quotas).cloned().collect()
+    }
+
     /// Parses the text of `access.yaml` into API keys, token issuers and rate limits.
     ///
     /// # Errors

@@ -273,6 +273,12 @@ problem_kinds! {
         "The tenant's feeds have reached their maximum number or total size. Delete a feed, or \
          wait for one to expire. A feed without followers expires after the maximum session \
          duration plus ten minutes without new updates.";
+    FeedExists, "feed-exists", 409, Rejected, "Feed exists":
+        "An import never replaces a feed, or adds updates to one that sessions follow. Delete the \
+         feed and its followers first.";
+    FeedDamaged, "feed-damaged", 409, Rejected, "Feed damaged":
+        "Some stored updates of the feed are damaged, so it was not exported. Delete the feed, or \
+         save its other updates with `weir backup --salvage`.";
     FollowerBehind, "follower-behind", 429, Unavailable, "Follower behind":
         "The feed is full of updates that a session has not read, and the server could not make \
          that session catch up. The update was not published. Retry after the `Retry-After` \

@@ -20,11 +20,13 @@ mod manifest;
 mod recovery;
 mod removal;
 mod reserved_file;
+mod rosters;
 mod session_files;
 mod sessions;
 #[cfg(test)]
 mod upgrade_tests;
 
+use std::collections::BTreeSet;
 use std::fs::{DirBuilder, File, TryLockError};
 use std::io::ErrorKind;
 use std::os::unix::fs::DirBuilderExt;
@@ -39,19 +41,17 @@ use weir_policy::access::Tenant;
 use weir_policy::formats::FORMATS;
 use weir_policy::ids::SessionId;
 use weir_policy::roster::{Roster, RosterChange};
-use weir_protocol::storage::record::{RecordError, roster_from_bytes, roster_to_bytes};
 
 use crate::feed_log::FeedLog;
 use crate::layout::check_mark;
 use crate::local_feeds::LocalFeeds;
 use crate::{
-    AcquireOutcome, Cluster, SessionLog, SharedSecret, StorageError, StorageWrite, StoredSession,
-    WriteFailures, fail_all,
+    AcquireOutcome, Cluster, Inventory, SessionLog, SharedSecret, StorageError, StorageWrite,
+    StoredSession, WriteFailures, fail_all,
 };
 use weir_runtime::clock::Clock;
 
 // The names of the files in the folder that hold no sessions.
-const AGENTS_PREFIX: &str = "agents-";
 const FEEDS: &str = "feeds";
 const FORMAT: &str = "format";
 const LOCK: &str = "lock";
@@ -235,30 +235,18 @@ impl SessionLog for FolderStorage {
         tenant: &Tenant,
         change: Option<RosterChange>,
     ) -> Result<Roster, StorageError> {
-        // Hash the tenant name, which may not be a valid file name.
-        let name = format!("{AGENTS_PREFIX}{}", blake3::hash(tenant.as_str().as_bytes()));
         self.ensure_open()?;
-
-        let unreadable = |error: RecordError| {
-            if error.is_unsupported() {
-                return StorageError::new(format!("agent list `{name}`: {error}"));
-            }
-            StorageError::new(format!(
-                "the agent list `{name}` in the store folder is corrupt; delete it and register \
-                 the agents again"
-            ))
-        };
-        let mut roster = match std::fs::read(self.disk.path(&name)) {
-            Ok(record) => roster_from_bytes(&record).map_err(unreadable)?,
-            Err(error) if error.kind() == ErrorKind::NotFound => Roster::default(),
-            Err(error) => return Err(StorageError::new(error)),
-        };
-
+        let mut roster = rosters::read(&self.disk, tenant)?;
         if let Some(change) = change {
             roster.apply(change);
-            self.disk.replace(&name, &roster_to_bytes(&roster)).map_err(storage_error)?;
+            rosters::write(&self.disk, tenant, &roster)?;
         }
         Ok(roster)
+    }
+
+    fn all_rosters(&mut self, known: &BTreeSet<Tenant>) -> Result<Inventory<Roster>, StorageError> {
+        self.ensure_open()?;
+        rosters::read_all(&self.disk, known)
     }
 
     fn get_or_init_secret(&mut self, candidate: [u8; 32]) -> Result<SharedSecret, StorageError> {

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use super::disk::Disk;
 use super::sessions::Sessions;
-use super::{AGENTS_PREFIX, FEEDS, FolderStorage};
+use super::{FEEDS, FolderStorage, rosters};
 use crate::{SessionLog, StorageError};
 
 impl FolderStorage {
@@ -20,7 +20,7 @@ impl FolderStorage {
         storage.sessions.take().map(Sessions::close).transpose().map_err(StorageError::new)?;
 
         let names = storage.disk.names().map_err(StorageError::new)?;
-        let has_data = |name: &String| name == FEEDS || name.starts_with(AGENTS_PREFIX);
+        let has_data = |name: &String| name == FEEDS || name.starts_with(rosters::PREFIX);
         if has_sessions || names.iter().any(has_data) {
             return Ok(false);
         }

@@ -4,7 +4,7 @@
 mod feed;
 mod journal;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use feed::{Feed, entry_bytes, next_position};
@@ -12,13 +12,13 @@ use journal::Journal;
 use weir_policy::access::Tenant;
 use weir_policy::ids::FeedPosition;
 use weir_protocol::feeds::FeedSummary;
-use weir_protocol::storage::record::FeedBatch;
+use weir_protocol::storage::record::{FeedBatch, FeedEntry};
 
-use crate::SessionLog;
 use crate::feed_log::{
     AppendResult, FeedError, FeedId, FeedLog, FollowerId, Hold, MAX_FEED_BYTES, MAX_FEEDS,
     MAX_TOMBSTONES, NewEntry, Page,
 };
+use crate::{Inventory, SessionLog};
 use weir_runtime::clock::Clock;
 
 /// A standalone server's feeds (logs of updates that sessions follow), held in memory and
@@ -167,6 +167,38 @@ impl FeedLog for LocalFeeds {
         Ok(AppendResult { head, outcomes })
     }
 
+    fn restore(
+        &mut self,
+        id: &FeedId,
+        entries: Vec<NewEntry>,
+        max_bytes: u64,
+    ) -> Result<(), FeedError> {
+        let others = self.list(&id.tenant)?;
+        if self.feeds.get(id).is_some_and(|feed| !feed.is_deleted || feed.is_held()) {
+            return Err(FeedError::Exists(id.name.clone()));
+        }
+        if others.len() >= MAX_FEEDS {
+            return Err(FeedError::TooMany(id.name.clone()));
+        }
+        let added_bytes = entries.iter().map(NewEntry::bytes).sum::<usize>() as u64;
+        let total = added_bytes + others.iter().map(|other| other.bytes).sum::<u64>();
+        if added_bytes > 0 && total > max_bytes {
+            return Err(FeedError::OverQuota { max_bytes });
+        }
+
+        let numbered = entries.into_iter().zip(1..).map(|(entry, number)| FeedEntry {
+            previous: FeedPosition(number - 1),
+            position: FeedPosition(number),
+            key: entry.key,
+            content_digest: entry.content_digest,
+            record: entry.record,
+        });
+        let now = self.now();
+        let empty = Feed::starting_at(FeedPosition(now));
+        let batch = self.feeds.get(id).unwrap_or(&empty).empty_batch(id, now);
+        self.write(id, FeedBatch { is_deleted: false, entries: numbered.collect(), ..batch })
+    }
+
     fn read(&mut self, id: &FeedId, after: FeedPosition) -> Result<Page, FeedError> {
         self.ensure_loaded()?;
         if self.feeds.get(id).is_none_or(|feed| feed.head < after) {
@@ -238,6 +270,21 @@ impl FeedLog for LocalFeeds {
             bytes: feed.bytes as u64,
         });
         Ok(summaries.collect())
+    }
+
+    fn list_all(&mut self, _: &BTreeSet<Tenant>) -> Result<Inventory<Vec<FeedSummary>>, FeedError> {
+        self.ensure_loaded()?;
+        let mut inventory = Inventory::default();
+        for tenant in BTreeSet::from_iter(self.feeds.keys().map(|id| id.tenant.clone())) {
+            let feeds = self.list(&tenant)?;
+            if !feeds.is_empty() {
+                inventory.by_tenant.insert(tenant, feeds);
+            }
+        }
+
+        let describe = |feed| format!("{feed} has lost updates to damage; delete that feed");
+        inventory.unreadable.extend(self.damaged_feeds().into_iter().map(describe));
+        Ok(inventory)
     }
 
     fn delete(&mut self, id: &FeedId) -> Result<(), FeedError> {

@@ -8,7 +8,10 @@ use weir_policy::ids::PublicKey;
 use weir_policy::roster::{Roster, RosterChange};
 
 use super::connection::{RedisConnection, parse_reply};
-use crate::StorageError;
+use super::scan::scan_keys;
+use crate::{Inventory, StorageError};
+
+const KEY_PREFIX: &str = "weir:agents:";
 
 /// Adds or removes an agent. Adding a name that is already there changes nothing.
 pub(super) fn change_roster(
@@ -46,6 +49,20 @@ pub(super) fn read_roster(
     })
 }
 
+pub(super) fn read_all_rosters(
+    connection: &mut RedisConnection,
+) -> Result<Inventory<Roster>, StorageError> {
+    let mut inventory = Inventory::default();
+    for key in scan_keys(connection, &format!("{KEY_PREFIX}*"))? {
+        let tenant = Tenant::new(&key[KEY_PREFIX.len()..]);
+        let roster = read_roster(connection, &tenant)?;
+        if !roster.0.is_empty() {
+            inventory.by_tenant.insert(tenant, roster);
+        }
+    }
+    Ok(inventory)
+}
+
 fn agents_key(tenant: &Tenant) -> String {
-    format!("weir:agents:{}", tenant.as_str())
+    format!("{KEY_PREFIX}{}", tenant.as_str())
 }

@@ -1,4 +1,4 @@
-//! Feed logs in Redis, on a dedicated connection. Each operation on a feed is one Lua script and is
+//! Feed logs in Redis, on a dedicated connection. Each change of a feed is one Lua script and is
 //! therefore atomic. The scripts are in `scripts/feeds/`.
 //!
 //! | key | contents |
@@ -7,13 +7,15 @@
 //! | `weir:feeds:{TENANT}:NAME:log` | stream: the entries |
 //! | `weir:feeds:{TENANT}:NAME:index` | hash: each entry's content digest and position, by idempotency key |
 //! | `weir:feeds:{TENANT}:NAME:holds` | sorted set: `SESSION NAME` of each follower, scored by position |
+//! | `weir:feeds:{TENANT}:NAME:log:DIGEST`, `…:index:DIGEST` | temporary: a feed that is being restored |
+//! | `weir:feed-tenant:{TENANT}` | the tenant's name; earlier versions did not write it |
 //! | `weir:feed-tenants` | set: the names of the tenants that have had a hold |
 //! | `weir:feed-followers-known` | present once the followers from format 16 have holds |
 //!
 //! `TENANT` is a digest of the tenant's name. It is a hash tag, so Redis Cluster places these keys
 //! on the same node.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use ::redis::{Cmd, cmd};
@@ -21,19 +23,27 @@ use weir_policy::access::Tenant;
 use weir_policy::ids::{FeedName, FeedPosition, SessionName};
 use weir_protocol::feeds::FeedSummary;
 
+use crate::Inventory;
 use crate::feed_log::{
     AppendOutcome, AppendResult, ENTRY_OVERHEAD_BYTES, Entry, FeedError, FeedId, FeedLog,
     FollowerId, Hold, MAX_FEED_BYTES, MAX_FEEDS, MAX_TOMBSTONES, NewEntry, PAGE_BYTES, Page,
 };
 use crate::redis::connection::{RedisConnection, parse_reply, script};
 use crate::redis::hash_tag;
+use crate::redis::scan::scan_keys;
 use crate::redis::scripts::{
     ADD_MEMBER, APPEND_TO_FEED, CREATE_KEY, DELETE_FEED, HOLD_FEED, LIST_FEEDS, READ_FEED,
-    RELEASE_FEED,
+    RELEASE_FEED, RESTORE_FEED, STAGE_FEED,
 };
 
+const FEEDS_PREFIX: &str = "weir:feeds:";
+const TENANT_PREFIX: &str = "weir:feed-tenant:";
 const TENANTS_KEY: &str = "weir:feed-tenants";
 const FOLLOWERS_KNOWN_KEY: &str = "weir:feed-followers-known";
+/// Number of entries that one command stages, which takes Redis a few milliseconds.
+const ENTRIES_PER_STAGE: usize = 1_000;
+/// Time after which Redis deletes the entries of an interrupted restore.
+const STAGED_TIME_TO_LIVE: Duration = Duration::from_secs(600);
 
 /// The status, the head, the outcomes and the followers, as `append.lua` describes them.
 type AppendReply = (String, u64, Vec<(u64, bool, bool)>, Vec<String>);
@@ -49,15 +59,65 @@ pub(crate) struct RedisFeeds {
 impl RedisFeeds {
     /// Returns a command with the keys and arguments of `feed.lua`, to which the caller adds its own.
     fn script(&self, source: &str, feed: &FeedId) -> Cmd {
+        self.script_with_keys(source, feed, &[])
+    }
+
+    fn script_with_keys(&self, source: &str, feed: &FeedId, more_keys: &[String]) -> Cmd {
         let [log, index, holds] = ["log", "index", "holds"].map(|part| part_key(feed, part));
-        let mut command = script(source, &[feeds_key(&feed.tenant), log, index, holds]);
-        command.arg(feed.name.as_str());
+        let tenant = format!("{TENANT_PREFIX}{}", hash_tag(&feed.tenant));
+        let keys = [feeds_key(&feed.tenant), log, index, holds, tenant];
+
+        let mut command = script(source, &[&keys[..], more_keys].concat());
+        command.arg(feed.tenant.as_str()).arg(feed.name.as_str());
         command.arg(self.time_to_live.as_millis() as u64).arg(ENTRY_OVERHEAD_BYTES);
         command
     }
 
     fn strings(&mut self, command: &Cmd) -> Result<Vec<String>, FeedError> {
         Ok(parse_reply(self.connection.query(command)?)?)
+    }
+
+    /// Writes `entries` to a temporary log and index, and returns their keys.
+    fn stage(&mut self, feed: &FeedId, entries: &[NewEntry]) -> Result<[String; 2], FeedError> {
+        // Concurrent restores of different backups must not mix their entries.
+        let mut hasher = blake3::Hasher::new();
+        for entry in entries {
+            hasher.update(&entry.key.to_le_bytes()).update(&entry.record);
+        }
+        let digest = hasher.finalize();
+        let keys = ["log", "index"].map(|part| format!("{}:{digest}", part_key(feed, part)));
+
+        for (index, chunk) in entries.chunks(ENTRIES_PER_STAGE).enumerate() {
+            let mut command = script(&STAGE_FEED, &keys);
+            command.arg(STAGED_TIME_TO_LIVE.as_millis() as u64).arg(index * ENTRIES_PER_STAGE);
+            add_entries(&mut command, chunk);
+            self.connection.query(&command)?;
+        }
+        Ok(keys)
+    }
+
+    /// Returns the live feeds in the hash `key`, ordered by name.
+    fn list_in(&mut self, key: &str) -> Result<Vec<FeedSummary>, FeedError> {
+        let script = script(&LIST_FEEDS, &[key.to_owned()]);
+        let mut found: Vec<(String, u64, u64)> = parse_reply(self.connection.query(&script)?)?;
+        found.sort();
+        let summaries = found.into_iter().map(|(name, head, bytes)| {
+            Ok(FeedSummary { feed: parse_name(&name)?, position: FeedPosition(head), bytes })
+        });
+        summaries.collect()
+    }
+
+    /// Returns the tenant whose feeds are in the hash `key`, if Redis or `known` has its name.
+    fn tenant_of(
+        &mut self,
+        key: &str,
+        known: &BTreeSet<Tenant>,
+    ) -> Result<Option<Tenant>, FeedError> {
+        let tenant_key = key.replacen(FEEDS_PREFIX, TENANT_PREFIX, 1);
+        let stored: Option<String> =
+            parse_reply(self.connection.query(cmd("GET").arg(tenant_key))?)?;
+        let find_known = || known.iter().find(|tenant| feeds_key(tenant) == key).cloned();
+        Ok(stored.as_deref().map(Tenant::new).or_else(find_known))
     }
 }
 
@@ -70,9 +130,7 @@ impl FeedLog for RedisFeeds {
     ) -> Result<AppendResult, FeedError> {
         let mut script = self.script(&APPEND_TO_FEED, feed);
         script.arg(MAX_FEEDS).arg(MAX_FEED_BYTES).arg(max_bytes);
-        for NewEntry { key, content_digest, record } in entries {
-            script.arg(&key.to_le_bytes()[..]).arg(&content_digest.to_le_bytes()[..]).arg(record);
-        }
+        add_entries(&mut script, &entries);
 
         let (status, head, found, behind): AppendReply =
             parse_reply(self.connection.write(&script)?)?;
@@ -94,6 +152,26 @@ impl FeedLog for RedisFeeds {
                 (true, false) => AppendOutcome::Conflict(FeedPosition(position)),
             });
         Ok(AppendResult { head: FeedPosition(head), outcomes: outcomes.collect() })
+    }
+
+    fn restore(
+        &mut self,
+        feed: &FeedId,
+        entries: Vec<NewEntry>,
+        max_bytes: u64,
+    ) -> Result<(), FeedError> {
+        let staged = self.stage(feed, &entries)?;
+        let bytes: usize = entries.iter().map(NewEntry::bytes).sum();
+        let mut script = self.script_with_keys(&RESTORE_FEED, feed, &staged);
+        script.arg(MAX_FEEDS).arg(max_bytes).arg(entries.len()).arg(bytes);
+
+        match parse_reply::<String>(self.connection.write(&script)?)?.as_str() {
+            "restored" => Ok(()),
+            "exists" => Err(FeedError::Exists(feed.name.clone())),
+            "too_many" => Err(FeedError::TooMany(feed.name.clone())),
+            "over_quota" => Err(FeedError::OverQuota { max_bytes }),
+            _ => Err(FeedError::Store("Redis lost updates while they were restored".to_owned())),
+        }
     }
 
     fn read(&mut self, feed: &FeedId, after: FeedPosition) -> Result<Page, FeedError> {
@@ -172,13 +250,31 @@ impl FeedLog for RedisFeeds {
     }
 
     fn list(&mut self, tenant: &Tenant) -> Result<Vec<FeedSummary>, FeedError> {
-        let script = script(&LIST_FEEDS, &[feeds_key(tenant)]);
-        let mut found: Vec<(String, u64, u64)> = parse_reply(self.connection.query(&script)?)?;
-        found.sort();
-        let summaries = found.into_iter().map(|(name, head, bytes)| {
-            Ok(FeedSummary { feed: parse_name(&name)?, position: FeedPosition(head), bytes })
-        });
-        summaries.collect()
+        self.list_in(&feeds_key(tenant))
+    }
+
+    fn list_all(
+        &mut self,
+        known: &BTreeSet<Tenant>,
+    ) -> Result<Inventory<Vec<FeedSummary>>, FeedError> {
+        let mut known = known.clone();
+        let with_holds = self.strings(cmd("SMEMBERS").arg(TENANTS_KEY))?;
+        known.extend(with_holds.iter().map(|name| Tenant::new(name)));
+
+        let mut inventory = Inventory::default();
+        for key in scan_keys(&mut self.connection, &format!("{FEEDS_PREFIX}{{*}}"))? {
+            let feeds = self.list_in(&key)?;
+            if feeds.is_empty() {
+                continue;
+            }
+            match self.tenant_of(&key, &known)? {
+                Some(tenant) => drop(inventory.by_tenant.insert(tenant, feeds)),
+                None => {
+                    inventory.add_without_tenant(&format!("the list of feeds `{key}` in Redis"))
+                }
+            }
+        }
+        Ok(inventory)
     }
 
     fn delete(&mut self, feed: &FeedId) -> Result<(), FeedError> {
@@ -188,8 +284,14 @@ impl FeedLog for RedisFeeds {
     }
 }
 
+fn add_entries(command: &mut Cmd, entries: &[NewEntry]) {
+    for NewEntry { key, content_digest, record } in entries {
+        command.arg(&key.to_le_bytes()[..]).arg(&content_digest.to_le_bytes()[..]).arg(&record[..]);
+    }
+}
+
 fn feeds_key(tenant: &Tenant) -> String {
-    format!("weir:feeds:{}", hash_tag(tenant))
+    format!("{FEEDS_PREFIX}{}", hash_tag(tenant))
 }
 
 fn part_key(feed: &FeedId, part: &str) -> String {

@@ -8,12 +8,12 @@ use std::net::SocketAddr;
 use ::redis::{Cmd, cmd};
 use weir_policy::ids::SessionId;
 
-use super::RedisStorage;
-use super::connection::{REPLY_TIMEOUT, parse_reply, script};
+use super::connection::{parse_reply, script};
 use super::leases::Nodes;
-use super::primaries::MarkerKeys;
 use super::records::SessionHash;
-use super::scripts::{ADD_MEMBER, SCAN};
+use super::scan::scan_keys;
+use super::scripts::ADD_MEMBER;
+use super::{MAX_COMMANDS, RedisStorage};
 use crate::StorageError;
 
 impl RedisStorage {
@@ -100,29 +100,19 @@ impl RedisStorage {
     /// Returns all sessions that have not ended, in ascending order. Scans the keys of every primary,
     /// because the nodes' sets are only hints.
     pub(super) fn scan_sessions(&mut self) -> Result<Vec<SessionId>, StorageError> {
-        let mut sessions = vec![];
-        for key in MarkerKeys::default().list(&mut self.connection, REPLY_TIMEOUT)? {
-            let mut cursor = 0;
-            loop {
-                let reply =
-                    self.connection.write(script(&SCAN, std::slice::from_ref(&key)).arg(cursor));
-                let (next_cursor, page): (u64, ::redis::Value) = parse_reply(reply?)?;
-                let page = parse_sessions(page)?;
-                for (state, session) in self.read_states(&page)?.into_iter().zip(page) {
-                    if state.is_some_and(|hash| !hash.state.is_deleted) {
-                        sessions.push(session);
-                    }
-                }
+        let keys = scan_keys(&mut self.connection, "weir:session:{*}")?;
+        let ids = keys.iter().filter_map(|key| key.split(['{', '}']).nth(1)?.parse().ok());
+        let found: Vec<SessionId> = ids.collect();
 
-                cursor = next_cursor;
-                if cursor == 0 {
-                    break;
+        let mut sessions = vec![];
+        for page in found.chunks(MAX_COMMANDS) {
+            for (state, &session) in self.read_states(page)?.into_iter().zip(page) {
+                if state.is_some_and(|hash| !hash.state.is_deleted) {
+                    sessions.push(session);
                 }
             }
         }
-
         sessions.sort_unstable();
-        sessions.dedup();
         Ok(sessions)
     }
 }

@@ -32,6 +32,7 @@ mod names;
 mod primaries;
 mod read;
 mod records;
+mod scan;
 mod scripts;
 mod sentinels;
 mod server_info;
@@ -39,7 +40,7 @@ mod settings;
 mod url;
 mod verify;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -67,8 +68,8 @@ use weir_runtime::clock::Clock;
 
 use crate::feed_log::FeedLog;
 use crate::{
-    AcquireOutcome, Cluster, LeaseStore, SessionLog, SharedSecret, StorageError, StorageWrite,
-    StoredSession, WriteFailures,
+    AcquireOutcome, Cluster, Inventory, LeaseStore, SessionLog, SharedSecret, StorageError,
+    StorageWrite, StoredSession, WriteFailures,
 };
 
 /// Number of commands that are built before they are sent. Each holds its script, of about 2 kB.
@@ -207,6 +208,10 @@ impl SessionLog for RedisStorage {
             agents::change_roster(&mut self.connection, tenant, change)?;
         }
         agents::read_roster(&mut self.connection, tenant)
+    }
+
+    fn all_rosters(&mut self, _: &BTreeSet<Tenant>) -> Result<Inventory<Roster>, StorageError> {
+        agents::read_all_rosters(&mut self.connection)
     }
 
     fn feeds(&self, _: &Clock, time_to_live: Duration) -> Box<dyn FeedLog> {

@@ -1,13 +1,14 @@
 //! The feeds in the simulated store. They follow the rules of [`LocalFeeds`], and share the faults of
 //! the sessions: outages, a full store, failovers and erasures. A write takes no time.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::time::Duration;
 
 use weir_policy::access::Tenant;
 use weir_policy::ids::FeedPosition;
 use weir_protocol::feeds::FeedSummary;
+use weir_store::Inventory;
 use weir_store::feed_log::{
     AppendOutcome, AppendResult, FeedError, FeedId, FeedLog, FollowerId, Hold, NewEntry, Page,
 };
@@ -93,6 +94,20 @@ impl FeedLog for MountedFeeds {
         })
     }
 
+    fn restore(
+        &mut self,
+        feed: &FeedId,
+        entries: Vec<NewEntry>,
+        max_bytes: u64,
+    ) -> Result<(), FeedError> {
+        self.write(|contents| {
+            if !entries.is_empty() && contents.is_full() {
+                return Err(FeedError::Full);
+            }
+            self.log(contents).restore(feed, entries, max_bytes)
+        })
+    }
+
     fn read(&mut self, feed: &FeedId, after: FeedPosition) -> Result<Page, FeedError> {
         self.query(|log| log.read(feed, after))
     }
@@ -128,6 +143,13 @@ impl FeedLog for MountedFeeds {
 
     fn list(&mut self, tenant: &Tenant) -> Result<Vec<FeedSummary>, FeedError> {
         self.query(|log| log.list(tenant))
+    }
+
+    fn list_all(
+        &mut self,
+        known: &BTreeSet<Tenant>,
+    ) -> Result<Inventory<Vec<FeedSummary>>, FeedError> {
+        self.query(|log| log.list_all(known))
     }
 
     fn delete(&mut self, feed: &FeedId) -> Result<(), FeedError> {

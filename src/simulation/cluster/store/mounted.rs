@@ -1,6 +1,6 @@
 //! The [`SessionLog`] of one node process in the simulated store.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use weir_policy::access::Tenant;
@@ -11,8 +11,8 @@ use weir_runtime::clock::Clock;
 use weir_runtime::moment::Moment;
 use weir_store::feed_log::FeedLog;
 use weir_store::{
-    AcquireOutcome, Cluster, SessionLog, SharedSecret, StorageError, StorageWrite, StoredSession,
-    WriteFailures, fail_all,
+    AcquireOutcome, Cluster, Inventory, SessionLog, SharedSecret, StorageError, StorageWrite,
+    StoredSession, WriteFailures, fail_all,
 };
 
 use super::claims::Claims;
@@ -241,6 +241,13 @@ impl SessionLog for MountedStore {
             contents.await_replicas()?;
         }
         Ok(roster)
+    }
+
+    fn all_rosters(&mut self, _: &BTreeSet<Tenant>) -> Result<Inventory<Roster>, StorageError> {
+        let mut store = self.store.contents();
+        let mut by_tenant = store.connect(self.writer, Connection::Data)?.rosters.clone();
+        by_tenant.retain(|_, roster| !roster.0.is_empty());
+        Ok(Inventory { by_tenant, unreadable: vec![] })
     }
 
     fn feeds(&self, _: &Clock, time_to_live: Duration) -> Box<dyn FeedLog> {

@@ -193,7 +193,10 @@ impl Operation {
         if self.path.ends_with("/certificate") {
             // This server has no validators. Only a caller who may read the session gets that error.
             found.code == "not-certified"
-        } else if self.path.ends_with("/import") {
+        } else if self.path.ends_with("/{name}/export") {
+            // This server has no feeds.
+            found.code == "not-found"
+        } else if self.path.contains("/import") {
             // The request has no body. The tests of backups send real imports.
             found.status == 415
         } else {

@@ -1,6 +1,7 @@
 //! Tests of backups and restores of a cluster.
 
 mod completeness;
+mod tenants;
 
 use serde_json::json;
 

@@ -52,10 +52,12 @@ use weir_runtime::moment::Moment;
 use weir_runtime::seeded_bug::SeededBug;
 use weir_session::messages::PersistDone;
 use weir_session::write_queue::WriteQueue;
-use weir_store::{Cluster, SessionLog, StorageError};
+use weir_store::{Cluster, Inventory, SessionLog, StorageError};
 
 use crate::actors::lease::Lease;
-use crate::messages::{ListAllStored, ListPersistent, RequireFormat, SessionDeparted, SyncRoster};
+use crate::messages::{
+    ListAllStored, ListPersistent, ListRosters, RequireFormat, SessionDeparted, SyncRoster,
+};
 use crate::name_registry::Names;
 use crate::store_health::StoreHealth;
 
@@ -240,6 +242,14 @@ impl Handler<RequireFormat> for SessionStore {
         let required = self.storage.require_format(format);
         self.store_activity.end();
         required.inspect(|&required| self.health.set_required_format(required))
+    }
+}
+
+impl Handler<ListRosters> for SessionStore {
+    type Result = Result<Inventory<Roster>, StorageError>;
+
+    fn handle(&mut self, message: ListRosters, _: &mut Self::Context) -> Self::Result {
+        self.storage.all_rosters(&message.known)
     }
 }
 

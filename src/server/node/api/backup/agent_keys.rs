@@ -1,18 +1,37 @@
-//! The registered keys of the agents of a session that is exported or imported.
+//! The registered keys of a tenant, or of the agents of a session, in an export or an import.
 //!
-//! An import first checks that the keys can be registered, then creates the session, and registers
+//! The import of a session first checks that the keys can be registered, then creates the session, and registers
 //! them last. An import that is rejected, as for a name that is taken, therefore registers nothing.
 
 use std::sync::Arc;
 
-use weir_policy::access::Permission;
+use weir_policy::access::{Permission, Tenant};
 use weir_policy::roster::{Roster, RosterError};
+use weir_protocol::storage::backup::ImportedKeys;
 use weir_protocol::storage::record::SessionRecord;
 use weir_session::error::NodeError;
 
 use crate::{AgentError, Node};
 
 impl Node {
+    /// Registers the keys of `tenant` from a backup, except for names that have one. Idempotent.
+    ///
+    /// # Errors
+    /// [`NodeError::Forbidden`], [`NodeError::Store`]; [`NodeError::AgentKey`] if the tenant's roster
+    /// would reject a key, in which case none is registered.
+    pub async fn import_keys(
+        &self,
+        tenant: Tenant,
+        keys: Roster,
+    ) -> Result<ImportedKeys, NodeError> {
+        let node = self.for_tenant(tenant)?;
+        node.register_keys(node.keys_to_register(keys.clone()).await?).await?;
+
+        let registered = node.agents().await?;
+        let skipped = keys.0.into_iter().filter(|(name, key)| registered.0.get(name) != Some(key));
+        Ok(ImportedKeys { skipped_agents: skipped.map(|(name, _)| name).collect() })
+    }
+
     /// Returns the roster of a session's tenant. For a session without agents, it is not read.
     pub(super) async fn roster_for_export(
         &self,

@@ -1,20 +1,18 @@
-//! Listing the sessions for a backup, and exporting and importing a session.
+//! Exporting and importing a session, and the other parts of a backup.
 
 mod agent_keys;
+mod feeds;
+mod manifest;
 mod salvage;
 mod stored;
 
-use std::collections::BTreeMap;
-
+pub use feeds::OnDamage;
 use weir_policy::access::Permission;
 use weir_policy::ids::SessionId;
 use weir_policy::names::NameError;
 use weir_policy::request_memory::{MemoryError, Reservation};
 use weir_policy::roster::Roster;
-use weir_protocol::status::{SessionState, SessionStatus};
-use weir_protocol::storage::backup::{
-    BackupHeader, BackupManifest, ManifestEntry, encode_session, qualified_name, to_export,
-};
+use weir_protocol::storage::backup::{BackupHeader, encode_session, to_export};
 use weir_protocol::storage::record::SessionRecord;
 use weir_session::error::NodeError;
 use weir_session::import::ImportedSession;
@@ -22,52 +20,9 @@ use weir_session::messages::ImportedState;
 use weir_session::prepared::PreparedSession;
 use weir_swarm::message::{Response, SessionRequest};
 
-use crate::messages::ListAllStored;
-use crate::{Creation, NewSession, Node, SessionList};
+use crate::{Creation, NewSession, Node};
 
 impl Node {
-    /// Lists the live sessions of all tenants, whether they are in the store, in memory, or both.
-    ///
-    /// # Errors
-    /// [`NodeError::Forbidden`], [`NodeError::Store`]; [`NodeError::Unreachable`] if a node does not
-    /// respond, because it may have sessions that the store lacks.
-    pub async fn backup_manifest(&self) -> Result<BackupManifest, NodeError> {
-        self.require(Permission::Admin)?;
-        let mut names = BTreeMap::new();
-        if let Some(store) = &self.inner.store {
-            let stored = store.address.send(ListAllStored).await??;
-            names.extend(stored.into_iter().map(|session| (session, None)));
-        }
-        names.extend(self.list_live().await?.into_iter().map(|(id, name)| (id, Some(name))));
-        let entries =
-            names.into_iter().map(|(internal_id, name)| ManifestEntry { internal_id, name });
-        Ok(BackupManifest { sessions: entries.collect() })
-    }
-
-    /// Returns the qualified names of the live sessions that any node knows.
-    async fn list_live(&self) -> Result<BTreeMap<SessionId, String>, NodeError> {
-        const PAGE_SIZE: usize = 1_000;
-        let mut names = BTreeMap::new();
-        let mut after = None;
-        loop {
-            let SessionList { sessions, unreachable_nodes } =
-                self.list_after(after, PAGE_SIZE).await?;
-            if let Some(&owner) = unreachable_nodes.first() {
-                return Err(NodeError::Unreachable { owner });
-            }
-            for status in &sessions {
-                if status.live && status.state != SessionState::Ended {
-                    let name = qualified_name(&status.tenant, status.session_id);
-                    names.insert(status.internal_id, name);
-                }
-            }
-            after = sessions.get(PAGE_SIZE - 1).map(SessionStatus::position);
-            if after.is_none() {
-                return Ok(names);
-            }
-        }
-    }
-
     /// Returns a backup of one live session, with all updates that it or its feeds have accepted,
     /// and the reservation for it. A session that no node has in memory is read from the store.
     ///

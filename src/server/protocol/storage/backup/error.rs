@@ -13,24 +13,31 @@ pub enum BackupError {
     )]
     NotBackup,
     #[error(
-        "unsupported backup format: expected {expected}, found {found}; use the version of weir \
+        "unsupported backup format: expected 1 to {latest}, found {found}; use the version of weir \
          that wrote it, or a later one"
     )]
-    UnsupportedVersion { expected: u32, found: u32 },
+    UnsupportedVersion { latest: u32, found: u32 },
     #[error("the backup is damaged or truncated; use another copy")]
     Damaged,
-    #[error("expected exactly one session; load a whole backup with `weir restore`")]
-    NotOneSession,
     #[error(
-        "invalid session: {0}; use an undamaged copy, and a version of weir that is at least as \
+        "expected exactly one session, feed or list of keys; load a whole backup with `weir restore`"
+    )]
+    NotOneItem,
+    #[error(
+        "invalid {item}: {reason}; use an undamaged copy, and a version of weir that is at least as \
          new as the one that wrote it"
     )]
-    InvalidSession(String),
+    InvalidItem { item: &'static str, reason: String },
 }
 
 impl BackupError {
-    /// Wraps the reason why a session is invalid. It is shortened, because it may quote the input.
+    /// Wraps the reason why a session is invalid.
     pub(super) fn invalid(reason: impl Display) -> Self {
-        Self::InvalidSession(reason.to_string().chars().take(300).collect())
+        Self::invalid_item("session", reason)
+    }
+
+    /// Wraps the reason why `item` is invalid. It is shortened, because it may quote the input.
+    pub(super) fn invalid_item(item: &'static str, reason: impl Display) -> Self {
+        Self::InvalidItem { item, reason: reason.to_string().chars().take(300).collect() }
     }
 }

@@ -1,19 +1,44 @@
-//! The lines of a backup: a header, one line per session, and the SHA-256 of all earlier lines.
+//! The lines of a backup: a header, one line per item, and the SHA-256 of all earlier lines.
 
 use std::io::{self, BufRead, Read, Write};
 
 use ring::digest::{Context, SHA256};
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::error::BackupError;
 use crate::values::keys::Hex;
 use crate::values::timestamp::Timestamp;
 
-/// The version of the format that this program writes.
-pub const BACKUP_VERSION: u32 = 1;
+/// The latest version of the format. A file states the earliest one that has all its kinds of items, so
+/// that as many readers as possible accept it.
+pub const BACKUP_VERSION: u32 = 2;
 const FORMAT_NAME: &str = "weir-backup";
 const MAX_HEADER_BYTES: usize = 1_024;
 const CHECKSUM_LINE_BYTES: usize = r#"{"sha256":""}"#.len() + 64 + 1;
+
+/// What a line of a backup contains. The lines are in this order.
+#[derive(
+    Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
+)]
+#[serde(rename_all = "snake_case")]
+#[schemars(inline)]
+pub enum ItemKind {
+    AgentKeys,
+    Feed,
+    #[default]
+    Session,
+}
+
+impl ItemKind {
+    /// Returns the version of the format that introduced this kind.
+    pub fn version(self) -> u32 {
+        match self {
+            Self::Session => 1,
+            Self::AgentKeys | Self::Feed => 2,
+        }
+    }
+}
 
 /// The first line of a backup.
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -25,18 +50,43 @@ pub struct BackupHeader {
 }
 
 impl BackupHeader {
+    /// Creates the header of a backup that has only sessions.
     pub fn new(now: Timestamp) -> Self {
         let format = FORMAT_NAME.to_owned();
-        Self { format, version: BACKUP_VERSION, created_at: now.to_string() }
+        Self { format, version: ItemKind::Session.version(), created_at: now.to_string() }
+    }
+
+    /// Returns this header for a backup whose newest kind of item is `kind`.
+    #[must_use]
+    pub fn for_kind(&self, kind: ItemKind) -> Self {
+        Self { version: kind.version(), ..self.clone() }
+    }
+
+    /// Returns what `line` of this backup contains. O(bytes).
+    ///
+    /// # Errors
+    /// [`BackupError::InvalidItem`].
+    pub fn kind_of(&self, line: &[u8]) -> Result<ItemKind, BackupError> {
+        #[derive(Deserialize)]
+        struct Item {
+            #[serde(default)]
+            r#type: ItemKind,
+        }
+
+        if self.version == ItemKind::Session.version() {
+            return Ok(ItemKind::Session);
+        }
+        let item = serde_json::from_slice::<Item>(line);
+        item.map(|item| item.r#type).map_err(|error| BackupError::invalid_item("line", error))
     }
 
     fn parse(line: &[u8]) -> Result<Self, BackupError> {
         let header = serde_json::from_slice::<Self>(line).ok();
         let header = header.filter(|header| header.format == FORMAT_NAME);
         let header = header.ok_or(BackupError::NotBackup)?;
-        if header.version != BACKUP_VERSION {
+        if !(1..=BACKUP_VERSION).contains(&header.version) {
             let found = header.version;
-            return Err(BackupError::UnsupportedVersion { expected: BACKUP_VERSION, found });
+            return Err(BackupError::UnsupportedVersion { latest: BACKUP_VERSION, found });
         }
         Ok(header)
     }
@@ -64,7 +114,7 @@ impl<W: Write> BackupWriter<W> {
         Ok(writer)
     }
 
-    /// Writes an encoded session, and the end of its line.
+    /// Writes an encoded item, and the end of its line.
     ///
     /// # Errors
     /// Returns any error from the output.
@@ -86,7 +136,7 @@ impl<W: Write> BackupWriter<W> {
     }
 }
 
-/// Reads a backup, with one session in memory at a time.
+/// Reads a backup, with one item in memory at a time.
 pub struct BackupReader<R> {
     pub header: BackupHeader,
     input: R,
@@ -106,12 +156,12 @@ impl<R: BufRead> BackupReader<R> {
         Ok(Self { header: BackupHeader::parse(&line)?, input, hasher })
     }
 
-    /// Returns the next encoded session, or `None` at the end. Only then is it known that the
+    /// Returns the next encoded item, or `None` at the end. Only then is it known that the
     /// earlier ones were intact.
     ///
     /// # Errors
     /// [`BackupError::Damaged`], [`BackupError::Io`].
-    pub fn next_session(&mut self) -> Result<Option<Vec<u8>>, BackupError> {
+    pub fn next_item(&mut self) -> Result<Option<Vec<u8>>, BackupError> {
         let mut line = vec![];
         self.input.read_until(b'\n', &mut line)?;
         if self.input.fill_buf()?.is_empty() {
@@ -124,27 +174,27 @@ impl<R: BufRead> BackupReader<R> {
     }
 }
 
-/// Returns the backup that has only the encoded `session`.
-pub fn to_export(header: &BackupHeader, session: &[u8]) -> Vec<u8> {
-    let mut export = Vec::with_capacity(MAX_HEADER_BYTES + session.len() + CHECKSUM_LINE_BYTES);
+/// Returns the backup that has only the encoded `item`.
+pub fn to_export(header: &BackupHeader, item: &[u8]) -> Vec<u8> {
+    let mut export = Vec::with_capacity(MAX_HEADER_BYTES + item.len() + CHECKSUM_LINE_BYTES);
     let written = BackupWriter::new(&mut export, header)
-        .and_then(|mut writer| writer.append(session).and_then(|()| writer.finish()));
+        .and_then(|mut writer| writer.append(item).and_then(|()| writer.finish()));
     written.expect("writing to a Vec cannot fail");
     export
 }
 
-/// Checks a backup that has exactly one session, and returns that without copying it.
+/// Checks a backup that has exactly one item, and returns that without copying it.
 ///
 /// # Errors
 /// See [`BackupError`].
 pub fn from_export(export: &[u8]) -> Result<&[u8], BackupError> {
     let BackupReader { input: rest, mut hasher, .. } = BackupReader::new(export)?;
     let length = rest.len().checked_sub(CHECKSUM_LINE_BYTES).ok_or(BackupError::Damaged)?;
-    let (sessions, checksum) = rest.split_at(length);
-    hasher.update(sessions);
+    let (items, checksum) = rest.split_at(length);
+    hasher.update(items);
     if checksum != checksum_line(hasher).as_bytes() {
         return Err(BackupError::Damaged);
     }
-    let session = sessions.strip_suffix(b"\n").filter(|session| !session.contains(&b'\n'));
-    session.ok_or(BackupError::NotOneSession)
+    let item = items.strip_suffix(b"\n").filter(|item| !item.contains(&b'\n'));
+    item.ok_or(BackupError::NotOneItem)
 }

@@ -101,7 +101,7 @@ pub fn encode_copy(header: &BackupHeader, record: SessionRecord) -> Vec<u8> {
 /// O(bytes).
 ///
 /// # Errors
-/// [`BackupError::InvalidSession`].
+/// [`BackupError::InvalidItem`].
 pub fn decode_session(line: &[u8]) -> Result<SessionRecord, BackupError> {
     decode_session_with_keys(line).map(|(record, _)| record)
 }
@@ -109,7 +109,7 @@ pub fn decode_session(line: &[u8]) -> Result<SessionRecord, BackupError> {
 /// Like [`decode_session`], but also returns the registered keys of the session's agents.
 ///
 /// # Errors
-/// [`BackupError::InvalidSession`].
+/// [`BackupError::InvalidItem`].
 pub fn decode_session_with_keys(line: &[u8]) -> Result<(SessionRecord, Roster), BackupError> {
     let mut session: BackupSession = serde_json::from_slice(line).map_err(BackupError::invalid)?;
     let agent_keys = std::mem::take(&mut session.agent_keys);

@@ -2,6 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 use serde_bytes::ByteArray;
+use weir_policy::access::Tenant;
 use weir_policy::ids::PublicKey;
 use weir_policy::roster::Roster;
 
@@ -12,6 +13,7 @@ use super::{RecordError, earlier};
 struct StoredRoster<'a> {
     #[serde(borrow)]
     agents: Vec<RegisteredAgent<'a>>,
+    tenant: Option<&'a str>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -21,25 +23,26 @@ struct RegisteredAgent<'a> {
 }
 
 /// Encodes a tenant's roster of agents, for stores that hold it as a single record. O(agents).
-pub fn roster_to_bytes(roster: &Roster) -> Vec<u8> {
+pub fn roster_to_bytes(tenant: &Tenant, roster: &Roster) -> Vec<u8> {
     let agents =
         roster.0.iter().map(|(name, key)| RegisteredAgent { name, public_key: key.0.into() });
-    let stored = StoredRoster { agents: agents.collect() };
+    let stored = StoredRoster { agents: agents.collect(), tenant: Some(tenant.as_str()) };
     let size_hint = 80 * roster.0.len();
     encode_record(KIND_ROSTER, &Header::default(), &stored, size_hint)
 }
 
-/// Decodes a record written by [`roster_to_bytes`]. O(agents).
+/// Decodes a record written by [`roster_to_bytes`]. Earlier versions did not store the tenant.
+/// O(agents).
 ///
 /// # Errors
 /// See [`RecordError`].
-pub fn roster_from_bytes(bytes: &[u8]) -> Result<Roster, RecordError> {
+pub fn roster_from_bytes(bytes: &[u8]) -> Result<(Option<Tenant>, Roster), RecordError> {
     if has_earlier_format(bytes) {
-        return earlier::decode_roster(bytes);
+        return Ok((None, earlier::decode_roster(bytes)?));
     }
-    let (_, StoredRoster { agents }) = decode_record(KIND_ROSTER, None, bytes)?;
+    let (_, StoredRoster { agents, tenant }) = decode_record(KIND_ROSTER, None, bytes)?;
     let keys = agents
         .into_iter()
         .map(|agent| (agent.name.to_owned(), PublicKey(agent.public_key.into_array())));
-    Ok(Roster(keys.collect()))
+    Ok((tenant.map(Tenant::new), Roster(keys.collect())))
 }

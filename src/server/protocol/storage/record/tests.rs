@@ -51,7 +51,7 @@ fn encode_samples() -> Records<Vec<u8>> {
         close_marker: close_marker_to_bytes(session_id(), CloseMarker::after(FrameSequence(5_000))),
         feed_update: feed_update_to_bytes(&samples::update(), Some(&samples::source())),
         feed_batch: feed_batch().to_bytes(),
-        roster: roster_to_bytes(&roster()),
+        roster: roster_to_bytes(&Tenant::new("grid"), &roster()),
     }
 }
 
@@ -114,7 +114,7 @@ fn assert_hold_the_samples(records: &Records<impl AsRef<[u8]>>) {
         FeedBatch::from_bytes(records.feed_batch.as_ref()),
         FeedBatch { has_unknown_followers, ..feed_batch() },
     );
-    assert_identical(roster_from_bytes(records.roster.as_ref()), roster());
+    assert_identical(roster_from_bytes(records.roster.as_ref()).map(|(_, found)| found), roster());
 
     let key = SessionRecord::peek_name(id, records.session.as_ref()).unwrap();
     assert_eq!((key.tenant.as_str(), key.name.as_str()), ("grid", "north"));

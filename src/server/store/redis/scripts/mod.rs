@@ -37,6 +37,8 @@ scripts! {
     HOLD_FEED: "feeds/tenant.lua", "feeds/feed.lua", "feeds/hold.lua";
     READ_FEED: "feeds/tenant.lua", "feeds/feed.lua", "feeds/read.lua";
     RELEASE_FEED: "feeds/tenant.lua", "feeds/feed.lua", "feeds/release.lua";
+    RESTORE_FEED: "feeds/tenant.lua", "feeds/feed.lua", "feeds/restore.lua";
+    STAGE_FEED: "feeds/stage.lua";
     LIST_FEEDS: "feeds/tenant.lua", "feeds/list.lua";
 }
 

@@ -51,6 +51,13 @@ const WITHOUT_AMPLIFICATION: &[&str] = &[
     "DELETE /api/v1/sessions/{id}",
 ];
 
+/// The endpoints that only a backup or a restore uses. They may exceed the budget, so a tenant has no access.
+const ONLY_FOR_BACKUPS: [&str; 3] = [
+    "GET /api/v1/feeds/{name}/export",
+    "POST /api/v1/import/feed",
+    "POST /api/v1/import/agent-keys",
+];
+
 pub(crate) struct Case {
     /// The method and the path template, or the name of a tool.
     pub operation: String,
@@ -128,7 +135,8 @@ fn parallel_edges(count: usize) -> String {
 /// Returns all cases. The last ones delete the sessions `star` and `grid`.
 pub(crate) fn all() -> Vec<Case> {
     let others = WITHOUT_AMPLIFICATION.iter().map(|operation| Case::new(operation, "", "HTTP/1.1"));
-    reads().into_iter().chain(uploads()).chain(tools()).chain(others).collect()
+    let forbidden = ONLY_FOR_BACKUPS.map(|operation| Case::new(operation, "", "HTTP/1.1 403"));
+    reads().into_iter().chain(uploads()).chain(forbidden).chain(tools()).chain(others).collect()
 }
 
 fn reads() -> Vec<Case> {

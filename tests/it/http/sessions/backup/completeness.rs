@@ -113,7 +113,10 @@ fn only_an_administrator_deletes_an_unreadable_session_file() {
 
 /// Forwards requests without a body to `server`, and calls `interfere` before each export.
 #[allow(clippy::disallowed_methods, reason = "the idle thread ends with the process")]
-fn proxy(server: SocketAddr, mut interfere: impl FnMut() + Send + 'static) -> SocketAddr {
+pub(super) fn proxy(
+    server: SocketAddr,
+    mut interfere: impl FnMut() + Send + 'static,
+) -> SocketAddr {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = listener.local_addr().unwrap();
     thread::spawn(move || {
@@ -122,7 +125,7 @@ fn proxy(server: SocketAddr, mut interfere: impl FnMut() + Send + 'static) -> So
             while !head.ends_with("\r\n\r\n") {
                 (&client).take(1).read_to_string(&mut head).unwrap();
             }
-            if head.contains("/export ") {
+            if head.contains("/export") {
                 interfere();
             }
             let mut upstream = TcpStream::connect(server).unwrap();

@@ -3,8 +3,10 @@
 mod agent_keys;
 mod compatibility;
 mod completeness;
+mod feeds;
 mod pipes;
 mod startup;
+mod tenants;
 
 use std::fs;
 use std::net::SocketAddr;
@@ -21,6 +23,7 @@ use crate::support::http::backup::{
     GRID, command, create, import, read, report, run, session_count, update,
 };
 use crate::support::http::client::{Response, get, request};
+use crate::support::http::feeds::feed_names;
 use crate::support::http::process::{Process, peak_bytes};
 use crate::support::http::server::TestServer;
 use crate::support::http::systems::IDENTITY;
@@ -29,6 +32,11 @@ use crate::support::http::systems::IDENTITY;
 const SUCCESS: i32 = 0;
 const INCOMPLETE: i32 = 1;
 const REJECTED: i32 = 2;
+
+/// The backup of a server after `whole_backup::populate` and `feeds::updates_of_every_kind`. It must
+/// never be changed or generated again.
+const VERSION_2: &str =
+    concat!(env!("CARGO_MANIFEST_DIR"), "/tests/it/http/sessions/backup/version-2.weir");
 
 #[test]
 fn restored_session_has_the_lifetime_that_it_had() {
@@ -96,11 +104,11 @@ fn damaged_backup_is_rejected_before_anything_changes() {
         run("restore", &file, target.address, exit_code)
     };
 
-    // The file has a header line, a line for each session, and one with the checksum. These are the
-    // offsets at which the lines after the header start.
+    // The file has a header line, one for the feed, one for each session, and one with the checksum.
+    // These are the offsets at which the lines after the header start.
     let starts = Vec::from_iter(memchr::memchr_iter(b'\n', &intact).map(|end| end + 1));
-    let [first, second, checksum, end] = starts[..] else { panic!("{starts:?}") };
-    for position in [0, first - 5, first, first + 60, second - 1, second, checksum, end - 1] {
+    let [feed, first, second, checksum, end] = starts[..] else { panic!("{starts:?}") };
+    for position in [0, feed - 5, feed, first, first + 60, second - 1, second, checksum, end - 1] {
         let truncated = &intact[..position];
         restore(truncated, REJECTED);
 
@@ -113,11 +121,12 @@ fn damaged_backup_is_rejected_before_anything_changes() {
     restore(&intact.repeat(2), REJECTED);
 
     let mut future = BackupHeader::new(Timestamp::default());
-    future.version += 1;
-    let versions = format!("expected {BACKUP_VERSION}, found {}", future.version);
+    future.version = BACKUP_VERSION + 1;
+    let versions = format!("to {BACKUP_VERSION}, found {}", future.version);
     assert!(restore(&to_export(&future, b"unknown layout"), REJECTED).contains(&versions));
     assert_eq!(import(target.address, "", &intact).status, 400);
     assert_eq!(session_count(target.address), 0);
+    assert_eq!(feed_names(target.address), [""; 0]);
 
     // An existing session is reported and left alone, and the other one is restored.
     let existing = create(target.address, "", GRID);

@@ -6,9 +6,9 @@
 -- Returns a status, the head, an outcome for each entry, and no followers. With the status `held`, it
 -- returns the last position that it would have to drop instead, and the followers that are before it.
 
-local max_feeds, max_feed_bytes, max_tenant_bytes = tonumber(ARGV[4]), tonumber(ARGV[5]), tonumber(ARGV[6])
+local max_feeds, max_feed_bytes, max_tenant_bytes = tonumber(ARGV[5]), tonumber(ARGV[6]), tonumber(ARGV[7])
 -- The remaining arguments are the idempotency key, digest and record of each entry.
-local FIRST_ENTRY = 7
+local FIRST_ENTRY = 8
 -- A value in the index is a digest, followed by the entry's position.
 local DIGEST_BYTES = 8
 

@@ -1,7 +1,7 @@
 -- Replaces a feed with a tombstone. That keeps the head, so a follower that has read everything continues
 -- without a gap if the feed is published to again.
 
-local max_tombstones = tonumber(ARGV[4])
+local max_tombstones = tonumber(ARGV[5])
 
 if not feed or feed.status == 'deleted' then
   return

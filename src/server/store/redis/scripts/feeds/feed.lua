@@ -1,7 +1,7 @@
--- Follows `tenant.lua` in every script for one feed. The script's own arguments begin at `ARGV[4]`.
+-- Follows `tenant.lua` in every script for one feed. The script's own arguments begin at `ARGV[5]`.
 
-local log_key, index_key, holds_key = KEYS[2], KEYS[3], KEYS[4]
-local name, time_to_live_ms, entry_overhead = ARGV[1], ARGV[2], tonumber(ARGV[3])
+local log_key, index_key, holds_key, tenant_key = KEYS[2], KEYS[3], KEYS[4], KEYS[5]
+local tenant, name, time_to_live_ms, entry_overhead = ARGV[1], ARGV[2], ARGV[3], tonumber(ARGV[4])
 
 local feed = parse_feed(name, redis.call('HGET', feeds_key, name))
 
@@ -38,6 +38,7 @@ local function store()
   local expiry = is_held and NEVER or now + time_to_live_ms * 1e3
   local state = { text(feed.head), text(expiry), text(feed.bytes), feed.status }
   redis.call('HSET', feeds_key, name, table.concat(state, ' '))
+  redis.call('SETNX', tenant_key, tenant)
 
   if is_held then
     redis.call('PERSIST', feeds_key)

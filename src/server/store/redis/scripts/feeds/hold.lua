@@ -5,7 +5,7 @@
 redis.call('ZREM', holds_key, '')
 
 local latest = 0
-for at = 4, #ARGV, 2 do
+for at = 5, #ARGV, 2 do
   local follower, position = ARGV[at], ARGV[at + 1]
   -- A hold never moves back, because a request that was repeated can arrive late.
   local current = redis.call('ZSCORE', holds_key, follower)

@@ -1,7 +1,7 @@
 -- Returns the head, and the entries after a position, up to about `budget` bytes. Each entry is the position
 -- of its predecessor, its own, and its record.
 
-local after, budget = tonumber(ARGV[4]), tonumber(ARGV[5])
+local after, budget = tonumber(ARGV[5]), tonumber(ARGV[6])
 
 -- The reader has seen a position that the feed lacks, because it has expired or Redis has lost entries. New
 -- entries must come after that position, or the reader would skip them. The moved head shows it a gap.

@@ -1,6 +1,6 @@
 -- Removes the holds of the given followers. The feed's time to live starts when it has none left.
 
-for at = 4, #ARGV do
+for at = 5, #ARGV do
   redis.call('ZREM', holds_key, ARGV[at])
 end
 if feed then
