@@ -1164,7 +1164,7 @@ export interface components {
              * @description A URL that explains this kind of problem.
              * @enum {string}
              */
-            type: "/problems/malformed-body" | "/problems/invalid-request" | "/problems/invalid-system" | "/problems/unsuitable-method" | "/problems/invalid-query" | "/problems/unknown-session" | "/problems/unknown-index" | "/problems/unknown-name" | "/problems/not-found" | "/problems/method-not-allowed" | "/problems/not-acceptable" | "/problems/unsupported-media-type" | "/problems/body-too-large" | "/problems/body-timeout" | "/problems/too-many-sessions" | "/problems/busy" | "/problems/draining" | "/problems/insufficient-memory" | "/problems/solution-not-ready" | "/problems/invalid-costs" | "/problems/too-many-entries" | "/problems/stale-costs" | "/problems/idempotency-conflict" | "/problems/update-too-old" | "/problems/update-lost" | "/problems/version-not-reached" | "/problems/reported-costs" | "/problems/unknown-agent" | "/problems/invalid-signature" | "/problems/agent-conflict" | "/problems/too-many-agents" | "/problems/agent-removed" | "/problems/agent-list-read-only" | "/problems/not-live" | "/problems/session-ended" | "/problems/session-exists" | "/problems/stored-limit-reached" | "/problems/too-many-updates" | "/problems/authentication-required" | "/problems/invalid-credentials" | "/problems/insufficient-permissions" | "/problems/local-user-only" | "/problems/quota-exceeded" | "/problems/tenant-over-quota" | "/problems/issuer-unavailable" | "/problems/access-file-invalid" | "/problems/origin-not-allowed" | "/problems/host-not-allowed" | "/problems/upgrade-required" | "/problems/https-required" | "/problems/too-many-subscriptions" | "/problems/too-many-streams" | "/problems/store-unavailable" | "/problems/store-full" | "/problems/session-damaged" | "/problems/outcome-unknown" | "/problems/not-session-owner" | "/problems/owner-unreachable" | "/problems/lease-expired" | "/problems/upgrade-incomplete" | "/problems/not-certified" | "/problems/no-quorum" | "/problems/too-many-feeds" | "/problems/follower-behind" | "/problems/feed-update-rejected" | "/problems/feed-gap" | "/problems/internal-error" | "/problems/max-iterations" | "/problems/breakdown" | "/problems/indefinite" | "/problems/diverged" | "/problems/stagnated" | "/problems/singular" | "/problems/precision-limit" | "/problems/unsuitable-preconditioner" | "/problems/memory-budget" | "/problems/corrupted";
+            type: "/problems/malformed-body" | "/problems/invalid-request" | "/problems/invalid-system" | "/problems/unsuitable-method" | "/problems/invalid-query" | "/problems/unknown-session" | "/problems/unknown-index" | "/problems/unknown-name" | "/problems/not-found" | "/problems/method-not-allowed" | "/problems/not-acceptable" | "/problems/unsupported-media-type" | "/problems/body-too-large" | "/problems/body-timeout" | "/problems/too-many-sessions" | "/problems/busy" | "/problems/draining" | "/problems/insufficient-memory" | "/problems/solution-not-ready" | "/problems/invalid-costs" | "/problems/too-many-entries" | "/problems/stale-costs" | "/problems/idempotency-conflict" | "/problems/update-too-old" | "/problems/update-lost" | "/problems/version-not-reached" | "/problems/reported-costs" | "/problems/unknown-agent" | "/problems/invalid-signature" | "/problems/agent-conflict" | "/problems/too-many-agents" | "/problems/agent-removed" | "/problems/agent-list-read-only" | "/problems/not-live" | "/problems/session-ended" | "/problems/session-exists" | "/problems/stored-limit-reached" | "/problems/too-many-updates" | "/problems/authentication-required" | "/problems/invalid-credentials" | "/problems/insufficient-permissions" | "/problems/local-user-only" | "/problems/quota-exceeded" | "/problems/tenant-over-quota" | "/problems/issuer-unavailable" | "/problems/access-file-invalid" | "/problems/origin-not-allowed" | "/problems/host-not-allowed" | "/problems/upgrade-required" | "/problems/https-required" | "/problems/too-many-subscriptions" | "/problems/too-many-streams" | "/problems/store-unavailable" | "/problems/store-full" | "/problems/session-damaged" | "/problems/outcome-unknown" | "/problems/not-session-owner" | "/problems/owner-unreachable" | "/problems/lease-expired" | "/problems/upgrade-incomplete" | "/problems/not-certified" | "/problems/no-quorum" | "/problems/too-many-feeds" | "/problems/feed-exists" | "/problems/feed-damaged" | "/problems/follower-behind" | "/problems/feed-update-rejected" | "/problems/feed-gap" | "/problems/internal-error" | "/problems/max-iterations" | "/problems/breakdown" | "/problems/indefinite" | "/problems/diverged" | "/problems/stagnated" | "/problems/singular" | "/problems/precision-limit" | "/problems/unsuitable-preconditioner" | "/problems/memory-budget" | "/problems/corrupted";
             title: string;
             /** Format: int64 */
             status: number;
@@ -1313,7 +1313,7 @@ export interface components {
              * @description A URL that explains this kind of problem.
              * @enum {string}
              */
-            type: "/problems/malformed-body" | "/problems/invalid-request" | "/problems/invalid-system" | "/problems/unsuitable-method" | "/problems/invalid-query" | "/problems/unknown-session" | "/problems/unknown-index" | "/problems/unknown-name" | "/problems/not-found" | "/problems/method-not-allowed" | "/problems/not-acceptable" | "/problems/unsupported-media-type" | "/problems/body-too-large" | "/problems/body-timeout" | "/problems/too-many-sessions" | "/problems/busy" | "/problems/draining" | "/problems/insufficient-memory" | "/problems/solution-not-ready" | "/problems/invalid-costs" | "/problems/too-many-entries" | "/problems/stale-costs" | "/problems/idempotency-conflict" | "/problems/update-too-old" | "/problems/update-lost" | "/problems/version-not-reached" | "/problems/reported-costs" | "/problems/unknown-agent" | "/problems/invalid-signature" | "/problems/agent-conflict" | "/problems/too-many-agents" | "/problems/agent-removed" | "/problems/agent-list-read-only" | "/problems/not-live" | "/problems/session-ended" | "/problems/session-exists" | "/problems/stored-limit-reached" | "/problems/too-many-updates" | "/problems/authentication-required" | "/problems/invalid-credentials" | "/problems/insufficient-permissions" | "/problems/local-user-only" | "/problems/quota-exceeded" | "/problems/tenant-over-quota" | "/problems/issuer-unavailable" | "/problems/access-file-invalid" | "/problems/origin-not-allowed" | "/problems/host-not-allowed" | "/problems/upgrade-required" | "/problems/https-required" | "/problems/too-many-subscriptions" | "/problems/too-many-streams" | "/problems/store-unavailable" | "/problems/store-full" | "/problems/session-damaged" | "/problems/outcome-unknown" | "/problems/not-session-owner" | "/problems/owner-unreachable" | "/problems/lease-expired" | "/problems/upgrade-incomplete" | "/problems/not-certified" | "/problems/no-quorum" | "/problems/too-many-feeds" | "/problems/follower-behind" | "/problems/feed-update-rejected" | "/problems/feed-gap" | "/problems/internal-error" | "/problems/max-iterations" | "/problems/breakdown" | "/problems/indefinite" | "/problems/diverged" | "/problems/stagnated" | "/problems/singular" | "/problems/precision-limit" | "/problems/unsuitable-preconditioner" | "/problems/memory-budget" | "/problems/corrupted";
+            type: "/problems/malformed-body" | "/problems/invalid-request" | "/problems/invalid-system" | "/problems/unsuitable-method" | "/problems/invalid-query" | "/problems/unknown-session" | "/problems/unknown-index" | "/problems/unknown-name" | "/problems/not-found" | "/problems/method-not-allowed" | "/problems/not-acceptable" | "/problems/unsupported-media-type" | "/problems/body-too-large" | "/problems/body-timeout" | "/problems/too-many-sessions" | "/problems/busy" | "/problems/draining" | "/problems/insufficient-memory" | "/problems/solution-not-ready" | "/problems/invalid-costs" | "/problems/too-many-entries" | "/problems/stale-costs" | "/problems/idempotency-conflict" | "/problems/update-too-old" | "/problems/update-lost" | "/problems/version-not-reached" | "/problems/reported-costs" | "/problems/unknown-agent" | "/problems/invalid-signature" | "/problems/agent-conflict" | "/problems/too-many-agents" | "/problems/agent-removed" | "/problems/agent-list-read-only" | "/problems/not-live" | "/problems/session-ended" | "/problems/session-exists" | "/problems/stored-limit-reached" | "/problems/too-many-updates" | "/problems/authentication-required" | "/problems/invalid-credentials" | "/problems/insufficient-permissions" | "/problems/local-user-only" | "/problems/quota-exceeded" | "/problems/tenant-over-quota" | "/problems/issuer-unavailable" | "/problems/access-file-invalid" | "/problems/origin-not-allowed" | "/problems/host-not-allowed" | "/problems/upgrade-required" | "/problems/https-required" | "/problems/too-many-subscriptions" | "/problems/too-many-streams" | "/problems/store-unavailable" | "/problems/store-full" | "/problems/session-damaged" | "/problems/outcome-unknown" | "/problems/not-session-owner" | "/problems/owner-unreachable" | "/problems/lease-expired" | "/problems/upgrade-incomplete" | "/problems/not-certified" | "/problems/no-quorum" | "/problems/too-many-feeds" | "/problems/feed-exists" | "/problems/feed-damaged" | "/problems/follower-behind" | "/problems/feed-update-rejected" | "/problems/feed-gap" | "/problems/internal-error" | "/problems/max-iterations" | "/problems/breakdown" | "/problems/indefinite" | "/problems/diverged" | "/problems/stagnated" | "/problems/singular" | "/problems/precision-limit" | "/problems/unsuitable-preconditioner" | "/problems/memory-budget" | "/problems/corrupted";
             title: string;
             /** Format: int64 */
             status: number;
@@ -2834,7 +2834,20 @@ export interface components {
             /** @description Warnings about store settings that could cause sessions to be lost. */
             warnings?: string[];
         };
-        /** @description The sessions that a complete backup contains. */
+        /** @description The result of importing a feed. */
+        ImportedFeed: {
+            /**
+             * Format: int64
+             * @description Number of the oldest updates that were dropped, because the feed had no room for them.
+             */
+            dropped_updates: number;
+        };
+        /** @description The result of importing the keys of a tenant. */
+        ImportedKeys: {
+            /** @description The agents whose keys were not registered, because the name has another key or the server has a static roster. */
+            skipped_agents: string[];
+        };
+        /** @description What a complete backup contains. */
         BackupManifest: {
             /** @description The live sessions of all tenants. */
             sessions: {
@@ -2842,6 +2855,38 @@ export interface components {
                 /** @description `TENANT/NAME`. It is missing if only the store knows the session. */
                 name?: string;
             }[];
+            /**
+             * Format: int64
+             * @description The latest version of the backup format that the server writes.
+             * @default 0
+             */
+            format_version: number;
+            /**
+             * @description The feeds of all tenants. Export them before the sessions, so that each exported follower has all updates of its exported feeds.
+             * @default []
+             */
+            feeds: {
+                tenant: string;
+                name: components["schemas"]["FeedName"];
+            }[];
+            /**
+             * @description The registered keys of each tenant that has some.
+             * @default []
+             */
+            agent_keys: {
+                /** @enum {string} */
+                type: "agent_keys";
+                tenant: string;
+                keys: {
+                    name: string;
+                    public_key: string;
+                }[];
+            }[];
+            /**
+             * @description Describes the feeds and keys that a backup would lack, because they are damaged or their tenant is unknown.
+             * @default []
+             */
+            unreadable: string[];
         };
         /** @description The status of the cluster, as seen by the responding node. */
         SwarmStatus: {
@@ -4483,6 +4528,8 @@ export type StoredSessionStatus = components['schemas']['StoredSessionStatus'];
 export type NodeOverview = components['schemas']['NodeOverview'];
 export type NodeStatus = components['schemas']['NodeStatus'];
 export type StoreStatus = components['schemas']['StoreStatus'];
+export type ImportedFeed = components['schemas']['ImportedFeed'];
+export type ImportedKeys = components['schemas']['ImportedKeys'];
 export type BackupManifest = components['schemas']['BackupManifest'];
 export type SwarmStatus = components['schemas']['SwarmStatus'];
 export type SwarmNode = components['schemas']['SwarmNode'];

@@ -335,7 +335,9 @@ fn external_shape(name: &str, mut arguments: Vec<Shape>) -> Option<Shape> {
     let name = match name {
         "Arc" | "Box" | "Cow" => return arguments.pop(),
         "Vec" | "VecDeque" | "BTreeSet" => "list",
-        "BTreeMap" | "HashMap" => "map",
+        "BTreeMap" | "HashMap" | "Map" => "map",
+        // An update of a feed in a backup. It is a request, which the saved backups cover.
+        "Value" => "json",
         "String" | "str" => "string",
         "ByteArray" | "ByteBuf" | "Bytes" => "bytes",
         "usize" => "u64",

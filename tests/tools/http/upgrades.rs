@@ -7,7 +7,7 @@ use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use serde_json::json;
-use weir_policy::formats;
+use weir_policy::formats::FORMATS;
 use weir_policy::ids::SessionId;
 
 use crate::http::swarm::node::{LONG_LEASE, Node, reserve_port};
@@ -41,7 +41,7 @@ fn check_saved_redis(format: u8) {
     assert!(NAMES.iter().all(|name| listed.contains(&name.to_string())), "{listed:?}");
     assert_has_contents(node.address, format, Saved::Redis);
     assert_continues(node.address);
-    assert_eq!(redis.command(&["GET", "weir:format"]).trim(), REDIS_LAYOUTS.current().to_string());
+    assert_eq!(redis.command(&["GET", "weir:format"]).trim(), FORMATS.oldest.to_string());
 
     // A saved name is taken until its session is deleted.
     let create_another = || create(node.address, "named", 1, persistent()).status;
@@ -79,7 +79,7 @@ fn upgrade_waits_for_the_lease_of_an_earlier_node_that_was_killed() {
 
     redis.command(&["HDEL", "weir:{nodes}", &successor.address.to_string()]);
     next(&mut log, "store", &[]);
-    assert_eq!(redis.command(&["GET", "weir:format"]).trim(), formats::FORMATS.oldest.to_string());
+    assert_eq!(redis.command(&["GET", "weir:format"]).trim(), FORMATS.oldest.to_string());
 }
 
 #[test]
@@ -134,7 +134,7 @@ fn server_marks_its_store_and_refuses_one_of_another_format() {
     };
 
     serve();
-    assert_eq!(formats(), [weir_policy::formats::FORMATS.oldest; 2]);
+    assert_eq!(formats(), [FORMATS.oldest; 2]);
 
     let next = "200";
     redis.command(&["FLUSHALL"]);

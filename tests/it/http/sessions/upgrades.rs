@@ -5,11 +5,11 @@ use std::fs;
 use std::time::Duration;
 
 use weir_policy::access::Tenant;
+use weir_policy::formats::FORMATS;
 use weir_policy::ids::{SessionId, SystemVersion};
 use weir_runtime::clock::Clock;
 use weir_runtime::ledger::Ledger;
 use weir_store::folder::FolderStorage;
-use weir_store::layout::{FOLDER_LAYOUTS, REDIS_LAYOUTS};
 use weir_store::{SessionLog, StorageWrite};
 
 use crate::support::http::process::Process;
@@ -24,7 +24,7 @@ fn every_supported_format_has_a_saved_set() {
     for format in [12, 16] {
         assert!(saved.contains(&format), "the set of format {format} is gone; restore it");
     }
-    for format in [FOLDER_LAYOUTS.current(), REDIS_LAYOUTS.current()] {
+    for format in FORMATS.oldest..=FORMATS.newest {
         assert!(saved.contains(&format), "format {format} has no set; run `.ci/run save-stores`");
     }
 }
@@ -40,7 +40,7 @@ fn saved_folder_of_each_format_opens_whole() {
         assert_has_contents(server.address, format, Saved::Folder);
         // An earlier version must refuse it from now on.
         let mark = fs::read_to_string(folder.path().join("format")).unwrap();
-        assert_eq!(mark.trim(), FOLDER_LAYOUTS.current().to_string());
+        assert_eq!(mark.trim(), format.max(FORMATS.oldest).to_string());
 
         server.kill();
         let server = start();

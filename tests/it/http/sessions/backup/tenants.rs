@@ -10,7 +10,7 @@ use crate::support::http::backup::{command, create, list, run};
 use crate::support::http::client::{get, request};
 use crate::support::http::process::Process;
 use crate::support::http::reports::{agent, join, write_agent_list};
-use crate::support::http::saved_stores::{FORMATS, copy_folder, saved_file};
+use crate::support::http::saved_stores::{copy_folder, saved_file, saved_formats};
 use crate::support::http::server::TestServer;
 use crate::support::http::systems::IDENTITY;
 use crate::support::http::whole_backup::{Tenants, assert_restored, populate};
@@ -137,7 +137,7 @@ fn backup_with_only_sessions_is_version_1() {
 
 #[test]
 fn saved_folder_of_each_format_is_backed_up_with_its_keys_and_feeds() {
-    for format in FORMATS {
+    for format in saved_formats() {
         let tenants = Tenants::new();
         let store = tenants.path("store");
         copy_folder(&saved_file(format, "folder"), Path::new(&store));
