@@ -15,7 +15,7 @@ import time
 from collections import Counter
 from contextlib import ExitStack
 from pathlib import Path
-from signal import SIGKILL, SIGTERM
+from signal import SIGCONT, SIGKILL, SIGSTOP, SIGTERM
 
 from tests.deploy.conftest import eventually
 from tests.soak.clients import KINDS
@@ -116,13 +116,20 @@ class Upgrade:
         self.await_progress("a new node is refused")
 
     def replace_all_at_once(self):
-        first, killed, last = self.cluster.nodes
-        first.stop(SIGTERM)
-        # It leaves sessions that it has not released, and a lease for which the new nodes must wait.
+        stopped, killed, paused = self.cluster.nodes
+        stopped.stop(SIGTERM)
+        self.await_progress(f"{stopped.folder.name} is stopped")
+        # These leave sessions that they have not released, and leases for which the new nodes must wait.
+        paused.child.send_signal(SIGSTOP)
         killed.stop(SIGKILL)
-        last.stop(SIGTERM)
+        self.start([stopped, killed], self.new)
+        self.await_progress(f"{paused.folder.name} is still old, and paused")
 
-        self.start(self.cluster.nodes, self.new)
+        # It still has its sessions in memory, and writes them as it shuts down. It reports that this fails.
+        paused.child.send_signal(SIGTERM)
+        paused.child.send_signal(SIGCONT)
+        paused.child.wait(120)
+        self.start([paused], self.new)
         assert self.store_format() >= FIRST_ROLLING_FORMAT, "the old version could still open the store"
 
     def report(self, is_rolling):

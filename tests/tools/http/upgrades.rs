@@ -43,6 +43,14 @@ fn check_saved_redis(format: u8) {
     assert_continues(node.address);
     assert_eq!(redis.command(&["GET", "weir:format"]).trim(), FORMATS.oldest.to_string());
 
+    // A paused node of format 12 or 16 compares these fields when it resumes. `.ci/run upgrade` has a real one.
+    if format < FORMATS.oldest {
+        let status = get(node.address, "/api/v1/sessions/named").json();
+        let key = Redis::session_key(status["internal_id"].as_str().unwrap());
+        let token: u64 = redis.command(&["HGET", &key, "token"]).trim().parse().unwrap();
+        assert!(token >= 1 << 53 && redis.command(&["HGET", &key, "history"]).contains("upgraded"));
+    }
+
     // A saved name is taken until its session is deleted.
     let create_another = || create(node.address, "named", 1, persistent()).status;
     assert_eq!(

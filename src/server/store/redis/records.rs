@@ -14,6 +14,7 @@
 //! | `confirmations` | how often owners have confirmed the session |
 //! | `behind` | present if an owner has stopped the session, because durable versions are missing |
 //! | `was_missing` | present in the marker of a session that Redis lacked when it was deleted |
+//! | `token`, `history` | present in a session of format 12 or 16, whose former owner they fence |
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;

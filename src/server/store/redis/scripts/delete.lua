@@ -17,6 +17,7 @@ end
 
 redis.call('UNLINK', state_key, log_key)
 redis.call('HSET', state_key, 'epoch', 0, 'owner', 'deleted', 'sequence', 0)
+fence_earlier_writers()
 if not stored then
   -- If the session has an owner whose writes were acknowledged, that must still find out that they are lost.
   redis.call('HSET', state_key, 'was_missing', 1)

@@ -15,10 +15,10 @@ scripts! {
     STAGE: "stage.lua";
     COMMIT: "session.lua", "commit.lua";
     CONFIRM: "session.lua", "confirm.lua";
-    START_EPOCH: "session.lua", "start_epoch.lua";
+    START_EPOCH: "session.lua", "earlier_writers.lua", "start_epoch.lua";
     READ_LOG: "session.lua", "read_log.lua";
     STOP: "session.lua", "stop.lua";
-    DELETE: "session.lua", "delete.lua";
+    DELETE: "session.lua", "earlier_writers.lua", "delete.lua";
     NAME: "name.lua";
     ADD_MEMBER: "add_member.lua";
     CREATE_KEY: "create_key.lua";

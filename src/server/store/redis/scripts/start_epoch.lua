@@ -25,4 +25,5 @@ end
 
 allow_writes_when_full()
 redis.call('HSET', state_key, 'epoch', epoch, 'owner', owner, 'sequence', 0, 'handovers', handovers)
+fence_earlier_writers()
 return APPLIED
