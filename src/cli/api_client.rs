@@ -23,7 +23,7 @@ pub(crate) struct ApiClient {
 pub(crate) enum ApiError {
     #[error("cannot reach {base}: {error}\nhint: start `weir serve`, or pass the server's URL")]
     Unreachable { base: String, error: String },
-    #[error("{base} is not a weir server: it responded with {status}")]
+    #[error("{base} is not a weir server, or one of another version: it responded with {status}")]
     Unexpected { base: String, status: StatusCode },
     #[error(
         "a proxy in front of {base} rejected the request as too large (413)\nhint: raise its limit \

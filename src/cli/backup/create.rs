@@ -45,7 +45,7 @@ struct Backup<W> {
 }
 
 pub(crate) async fn to_stdout(server: &Server, on_damage: OnDamage) -> Result<ExitCode, Error> {
-    let manifest = server.manifest().await?;
+    let manifest = complete_manifest(server).await?;
     let backup = Backup::write(server, &manifest, io::stdout(), on_damage).await?;
     if !backup.is_complete() {
         backup.report_failures();
@@ -66,7 +66,7 @@ pub(crate) async fn to_file(
     if path.exists() && !path.is_file() {
         return Err(io::Error::other("not a regular file (use - for a pipe)").into());
     }
-    let manifest = server.manifest().await?;
+    let manifest = complete_manifest(server).await?;
     if manifest.sessions.is_empty() && would_be_emptied(path, &manifest).unwrap_or(false) {
         return Err(Error::WouldBeEmptied);
     }
@@ -89,6 +89,15 @@ pub(crate) async fn to_file(
     File::open(path.with_file_name("."))?.sync_all()?;
     errln!("{summary}");
     Ok(ExitCode::SUCCESS)
+}
+
+/// Returns the server's manifest, unless that would lack the feeds and keys.
+async fn complete_manifest(server: &Server) -> Result<BackupManifest, Error> {
+    let manifest = server.manifest().await?;
+    if manifest.format_version < ItemKind::Feed.version() {
+        return Err(Error::EarlierServer);
+    }
+    Ok(manifest)
 }
 
 /// Returns whether the backup at `path` has a session, or has anything while `manifest` has nothing.
@@ -143,9 +152,6 @@ impl<W: Write> Backup<W> {
         output: W,
         on_damage: OnDamage,
     ) -> Result<Self, Error> {
-        if manifest.format_version < ItemKind::Feed.version() {
-            return Err(Error::EarlierServer);
-        }
         let kind = if has_feeds_or_keys(manifest) { ItemKind::Feed } else { ItemKind::Session };
         let header = BackupHeader::new(Clock::system().wall()).for_kind(kind);
         let mut backup = Self {

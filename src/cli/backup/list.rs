@@ -19,7 +19,7 @@ pub(crate) fn run(path: &Path) -> Result<ExitCode, Error> {
     let BackupHeader { version, created_at, .. } = &reader.header;
     let sessions = items.iter().filter(|item| item.kind() == ItemKind::Session);
     let count = plural(sessions.count(), "session");
-    outln!("Backup of {} in format {version}, with {count}", created_at.escape_debug());
+    outln!("Backup of {} in format version {version}, with {count}", created_at.escape_debug());
 
     let session_columns =
         ["session", "unknowns", "nonzeros", "edges", "version", "last activity", "size"];

@@ -81,6 +81,8 @@ pub(crate) enum Error {
     WouldBeEmptied,
     #[error("the server cannot export feeds and agent keys; use `weir backup` of its own version")]
     EarlierServer,
+    #[error("the server's version of weir cannot restore feeds and agent keys; upgrade it first")]
+    EarlierTarget,
     #[error("cannot copy it to a temporary file: {0}; set TMPDIR to a directory with enough space")]
     TemporaryFile(io::Error),
     #[error("it was deleted and created again before each export; repeat the backup")]

@@ -21,13 +21,19 @@ pub(crate) async fn run(server: &Server, path: &Path, only: &[String]) -> Result
     let mut file = open_seekable(path)?;
     let items = read_items(&mut BackupReader::new(BufReader::new(&file))?)?;
     // Checks the URL, the permission and the store before anything changes.
-    server.manifest().await?;
+    let manifest = server.manifest().await?;
+    let is_selected = |item: &Item| only.is_empty() || only.contains(&item.name);
+    let is_unsupported = |item: &Item| item.kind().version() > manifest.format_version.max(1);
+    if items.iter().any(|item| is_selected(item) && is_unsupported(item)) {
+        return Err(Error::EarlierTarget);
+    }
+
     file.rewind()?;
     let mut reader = BackupReader::new(BufReader::new(&file))?;
     let mut is_complete = true;
     let mut remaining = items.iter();
     while let Some((line, item)) = reader.next_item()?.zip(remaining.next()) {
-        if only.is_empty() || only.contains(&item.name) {
+        if is_selected(item) {
             let export = to_export(&reader.header.for_kind(item.kind()), &line);
             is_complete &= restore(server, item, export.into()).await;
         }

@@ -43,8 +43,8 @@ pub(crate) enum StartupError {
     #[error(transparent)]
     Node(#[from] NodeError),
     #[error(
-        "the store is not empty, but lacks {name}\nhint: if an earlier restore was \
-         interrupted, start again with an empty store; if it completed, remove --restore"
+        "the store has sessions, or feeds or keys of the backup, but lacks {name}\nhint: start \
+         with an empty store; if an earlier restore has completed, remove --restore"
     )]
     StoreDiffers { name: String },
     #[error("{name}: {detail}\nhint: fix the cause, and start again with an empty store")]
@@ -66,7 +66,7 @@ pub(crate) async fn restore_at_startup(node: &Node, path: &Path) -> Result<(), S
     let path = path.to_owned();
     let backup = run_blocking(move || Backup::open(&path)).await?;
 
-    let stored = node.backup_manifest(BTreeSet::new()).await?;
+    let stored = list_stored(node).await?;
     if !stored.sessions.is_empty() || backup.items.iter().any(|item| is_listed(item, &stored)) {
         backup.check_restored(node, &stored).await?;
         tracing::warn!(
@@ -82,6 +82,17 @@ pub(crate) async fn restore_at_startup(node: &Node, path: &Path) -> Result<(), S
     let count = backup.sessions().count();
     tracing::info!(event = "store_loaded", "sessions restored from the backup: {count}");
     Ok(())
+}
+
+/// Lists what the store has. Waits for the lease of a node that was killed, as in an interrupted restore.
+async fn list_stored(node: &Node) -> Result<BackupManifest, NodeError> {
+    for _ in 0..MAX_RETRIES {
+        match node.backup_manifest(BTreeSet::new()).await {
+            Err(NodeError::Unreachable { .. }) => Clock::system().sleep(RETRY_INTERVAL).await,
+            result => return result,
+        }
+    }
+    node.backup_manifest(BTreeSet::new()).await
 }
 
 /// Returns whether `item` is a feed that `stored` lists, or the keys of a tenant that has some there.

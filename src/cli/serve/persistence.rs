@@ -228,7 +228,7 @@ fn open_folder(path: &Path) -> Result<Box<dyn SessionLog>, OpenError> {
     Ok(Box::new(storage))
 }
 
-const STORE_HINT: &str = "hint: repair the store to keep its sessions, or start without them: choose another location \
+const STORE_HINT: &str = "hint: fix that cause to keep the store's sessions, or start without them: choose another location \
      with --store, or disable persistence with --store none";
 
 /// Why the store could not be opened.

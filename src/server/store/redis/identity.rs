@@ -109,7 +109,7 @@ impl NodeIdentity {
 impl Lease {
     pub(crate) fn to_peer(&self, socket: SocketAddr, lease_remaining: Duration) -> Peer {
         Peer {
-            name: self.name.clone(),
+            name: if self.name.is_empty() { socket.to_string() } else { self.name.clone() },
             address: NodeAddress { socket, is_encrypted: self.is_encrypted },
             host: self.host.clone(),
             sessions: self.sessions,
