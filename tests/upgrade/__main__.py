@@ -118,16 +118,20 @@ class Upgrade:
     def replace_all_at_once(self):
         stopped, killed, paused = self.cluster.nodes
         stopped.stop(SIGTERM)
-        self.await_progress(f"{stopped.folder.name} is stopped")
-        # These leave sessions that they have not released, and leases for which the new nodes must wait.
+        killed.stop(SIGTERM)
+        self.await_progress(f"{paused.folder.name} has all sessions")
+        self.start([killed], self.old)
+
+        # Both leave leases for which the new nodes must wait.
         paused.child.send_signal(SIGSTOP)
         killed.stop(SIGKILL)
         self.start([stopped, killed], self.new)
         self.await_progress(f"{paused.folder.name} is still old, and paused")
 
-        # It still has its sessions in memory, and writes them as it shuts down. It reports that this fails.
-        paused.child.send_signal(SIGTERM)
+        # It still has the sessions in memory, and tries to write them. Its exit code says that this has failed.
         paused.child.send_signal(SIGCONT)
+        self.await_progress(f"{paused.folder.name} has resumed")
+        paused.child.send_signal(SIGTERM)
         paused.child.wait(120)
         self.start([paused], self.new)
         assert self.store_format() >= FIRST_ROLLING_FORMAT, "the old version could still open the store"
