@@ -17,6 +17,7 @@ fn every_invariant_is_checked_in_a_shipped_scenario() {
         "randomized/subscribers",
         "randomized/false_reports",
         "cluster/rolling_restart",
+        "cluster/rolling_upgrade",
         "randomized/networks",
         "randomized/swarm_day",
         "randomized/reused_names",
