@@ -2,7 +2,7 @@
 
 import { $ } from '../common/dom.js';
 
-const isEdgeTable = file => /\.csv$/i.test(file?.name);
+const isEdgeTable = file => /\.[ct]sv(\.gz)?$/i.test(file?.name);
 
 /** Returns the comma-separated items of a text input. */
 const listItems = input =>

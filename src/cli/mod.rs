@@ -33,6 +33,7 @@ mod keygen;
 mod man;
 mod mcp;
 mod memory;
+mod network_files;
 mod output;
 mod replay;
 mod report;

@@ -16,7 +16,7 @@ use weir_runtime::system_files::read_system;
 use weir_solver::advanced::LinearSystem;
 use weir_solver::{CancelToken, Network, Options, OutputSelection, OutputValue, Report, WhatIf};
 
-use crate::cli::solve::input::{NetworkArguments, is_csv, open_table};
+use crate::cli::network_files::NetworkArguments;
 use crate::cli::solve::progress;
 use crate::cli::text::{format_count, format_duration, plural, table};
 use crate::cli::{OutputFormat, fail};
@@ -44,7 +44,8 @@ pub(crate) struct WhatIfArguments {
     /// as for `weir solve`
     #[arg(value_name = "SYSTEM")]
     system: PathBuf,
-    /// Right-hand side for a matrix file [default: as for `weir solve`]
+    /// Right-hand side for a matrix file, or a table of injections for an edge table [default: as
+    /// for `weir solve`]
     #[arg(value_name = "b.mtx")]
     b: Option<PathBuf>,
     /// JSON file with `cases` and `report`, as for the HTTP endpoint [default: each edge's outage]
@@ -187,28 +188,28 @@ fn warnings(network: &Network, base: &[OutputValue], report: &Report) -> Vec<Str
 impl WhatIfArguments {
     fn read_system(&self) -> Result<(LinearSystem, Option<Network>), String> {
         let path = &self.system;
-        let NetworkArguments { ground, inject } = &self.network;
+        let is_table = self.network.is_table(path);
         let is_json =
             path.extension().is_some_and(|extension| extension.eq_ignore_ascii_case("json"));
-        if !is_csv(path) && (!ground.is_empty() || !inject.is_empty()) {
+        if !is_table && self.network.has_flags() {
             return Err("--ground and --inject require an edge table (.csv)".to_owned());
         }
-        if self.b.is_some() && (is_json || is_csv(path)) {
-            return Err("only a matrix file takes a right-hand side file; omit it".to_owned());
+        if self.b.is_some() && is_json {
+            return Err("a JSON request takes no right-hand side file; omit it".to_owned());
         }
 
         if is_json {
             let prepared = read_json(path, |body| SolveRequest::from_json(body)?.assemble())?;
             return Ok((prepared.system, prepared.network));
         }
-        if !is_csv(path) {
+        if !is_table {
             let (system, _) =
                 read_system(path, self.b.as_deref()).map_err(|error| error.to_string())?;
             return Ok((system, None));
         }
-        let network = open_table(path)
-            .and_then(|table| table.to_network(ground, inject))
-            .map_err(|error| format!("{}: {error}", path.display()))?;
+        let (table, network) =
+            self.network.read(path, self.b.as_deref()).map_err(|error| error.to_string())?;
+        errln!("note: {}: used the columns {}", path.display(), table.used_columns);
         Ok((network.system().expect("a table has edges"), Some(network)))
     }
 }

@@ -3,8 +3,10 @@
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
-use weir_formats::edge_table::Injection;
-use weir_http::request::raw::{estimate_file_bytes, estimate_system_bytes, estimate_table_bytes};
+use weir_formats::edge_table::{self, Injection};
+use weir_http::request::raw::{
+    estimate_file_bytes, estimate_system_bytes, estimate_table_bytes, estimate_vector_bytes,
+};
 use weir_policy::request_memory::Reservation;
 use weir_protocol::problem::warning::Warning;
 use weir_protocol::problem::{Problem, ProblemKind};
@@ -46,19 +48,28 @@ impl FileRoot {
         memory: &mut Reservation,
     ) -> Result<PreparedSolve, Problem> {
         let SystemFiles { matrix, vector, ground, inject } = files;
-        let is_edge_table = is_edge_table(&matrix);
+        let has_nodes = !ground.is_empty() || !inject.is_empty();
+        // A workbook counts as a table, so that it gets its hint.
+        let may_be_table =
+            ["txt", "xlsx", "xls", "ods"].contains(&&*edge_table::extension(matrix.as_ref()));
+        let is_edge_table = is_edge_table(&matrix) || (has_nodes && may_be_table);
         let named = self.0.join(&matrix);
         let matrix = self.resolve(Path::new(&matrix))?;
 
-        if is_edge_table && vector.is_none() {
-            if inject.is_empty() {
+        if is_edge_table {
+            if inject.is_empty() && vector.is_none() {
                 return Err(invalid("nothing is injected into the network".to_owned())
                     .with_hint(r#"pass `inject`, such as [{"node": "battery", "amount": 1}]"#));
             }
             let csv = load(&matrix, estimate_table_bytes, memory)?;
-            return SolveRequest::from_edge_table(&csv, &ground, &inject, options)?.assemble();
+            let load_table =
+                |path: String| load(&self.resolve(path.as_ref())?, estimate_table_bytes, memory);
+            let injections = vector.map(load_table).transpose()?;
+            let tables = Vec::from_iter(injections.as_deref());
+            return SolveRequest::from_edge_table(&csv, &ground, inject, &tables, options)?
+                .assemble();
         }
-        if is_edge_table || !ground.is_empty() || !inject.is_empty() {
+        if has_nodes {
             let detail =
                 "a .csv table of edges takes `ground` and `inject`; other files take `b_file`";
             return Err(invalid(detail.to_owned()));
@@ -75,9 +86,10 @@ impl FileRoot {
         let sibling = || sibling_b_path(&named).or_else(|| sibling_b_path(&matrix));
         let vector = vector.map(PathBuf::from).or_else(sibling);
         let vector = vector.map(|path| self.resolve(&path)).transpose()?;
-        for path in vector.iter().chain([&matrix]) {
-            load(path, estimate_array_bytes, memory)?;
+        if let Some(path) = &vector {
+            load(path, |file| estimate_vector_bytes(Some(file)), memory)?;
         }
+        load(&matrix, estimate_array_bytes, memory)?;
 
         let (system, source) =
             read_system(&matrix, vector.as_deref()).map_err(|error| invalid(error.to_string()))?;
@@ -151,7 +163,7 @@ fn estimate_array_bytes(file: &[u8]) -> u64 {
 }
 
 fn is_edge_table(path: &str) -> bool {
-    path.to_ascii_lowercase().ends_with(".csv")
+    matches!(&*edge_table::extension(path.as_ref()), "csv" | "tsv")
 }
 
 fn invalid(detail: String) -> Problem {

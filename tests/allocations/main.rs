@@ -8,6 +8,7 @@ mod hostile;
 mod json;
 mod npz;
 mod server;
+mod tables;
 #[path = "../support/wait.rs"]
 mod wait;
 

@@ -9,7 +9,8 @@ use std::sync::LazyLock;
 use std::task::{Context, Poll, Waker};
 
 use actix_web::http::header::HeaderValue;
-use weir_formats::matrix_market::{ReadLimits, read_b, read_matrix, write_matrix, write_vector};
+use weir_formats::matrix_file::read_b;
+use weir_formats::matrix_market::{ReadLimits, read_matrix, write_matrix, write_vector};
 use weir_http::access::{Authenticator, Credential, KeySource};
 use weir_policy::ids::SessionId;
 use weir_policy::verification::MAX_PROBES;

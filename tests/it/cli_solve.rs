@@ -248,6 +248,27 @@ fn edge_table_is_solved_as_a_network() {
 }
 
 #[test]
+fn network_is_read_from_compressed_tables_and_from_its_own_output() {
+    let files = TempFiles::new();
+    let edges = files.path("edges.tsv.gz");
+    let mut encoder = flate2::write::GzEncoder::new(vec![], flate2::Compression::fast());
+    std::io::Write::write_all(&mut encoder, b"From\tTo\tOhm\n=a\tb\t0,5\nb\tg\t2\n").unwrap();
+    fs::write(&edges, encoder.finish().unwrap()).unwrap();
+    let loads = files.write_text("loads.csv", "node,load\nb,1\n");
+    let solution = files.path("x.csv");
+    let solution = solution.to_str().unwrap();
+    let network = [edges.to_str().unwrap(), &loads, "--ground", "g", "--inject", "=a=3"];
+
+    // 3 A flow through 0.5 ohms, and then 2 A through 2 ohms.
+    let (_, report) = solve(&[&network[..], &["-o", solution]].concat());
+    assert!((report["potentials"][0]["potential"].as_f64().unwrap() - 5.5).abs() < 1e-12);
+    assert_eq!(report["columns"], "`From`, `To`, `Ohm`");
+
+    let (code, report) = solve(&[&network[..], &["--initial-guess", solution]].concat());
+    assert_eq!((code, &report["iterations"]), (Some(0), &0.into()));
+}
+
+#[test]
 fn names_are_case_insensitive_and_errors_are_json() {
     let files = TempFiles::new();
     let matrix = files.write_text("three.mtx", MATRIX_3X3);

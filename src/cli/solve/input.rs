@@ -2,42 +2,15 @@
 
 use std::path::Path;
 
-use clap::Args;
-use weir_formats::edge_table::{self, EdgeTable, EdgeTableError, Injection};
-use weir_runtime::system_files::{BSource, read_system};
+use weir_formats::edge_table::EdgeTable;
+use weir_formats::matrix_file::read_b;
+use weir_runtime::system_files::{BSource, FileError, read_bytes, read_system};
 use weir_solver::advanced::LinearSystem;
 use weir_solver::{Edge, Id, Options, Undetermined, solve};
 
+use crate::cli::network_files::table_error;
 use crate::cli::solve::report::Potential;
 use crate::cli::solve::{InputError, SolveArguments};
-
-#[derive(Debug, Args)]
-#[command(next_help_heading = "Networks (edge table: .csv)")]
-pub(crate) struct NetworkArguments {
-    /// Node to ground at potential 0, such as the slack bus. May be repeated. The table has the
-    /// columns from, to, and either weight (also siemens) or its inverse ohm (also x, reactance).
-    /// Optional columns: name, offset, and limit or min and max
-    #[arg(long, value_name = "NODE")]
-    pub ground: Vec<String>,
-    /// Current or power to inject into a node; negative for a load. May be repeated
-    #[arg(long, value_name = "NODE=AMOUNT", value_parser = parse_injection)]
-    pub inject: Vec<Injection>,
-}
-
-/// Reads an edge table, and warns about the columns that it ignores.
-pub(crate) fn open_table(path: &Path) -> Result<EdgeTable, EdgeTableError> {
-    let table = EdgeTable::open(path)?;
-    if !table.ignored_columns.is_empty() {
-        let columns = table.ignored_columns.join("`, `");
-        errln!("warning: {}: ignored the columns `{columns}`; see --help", path.display());
-    }
-    Ok(table)
-}
-
-fn parse_injection(text: &str) -> Result<Injection, String> {
-    edge_table::parse_injection(text)
-        .map_err(|expected| format!("expected {expected}; repeat --inject for more nodes"))
-}
 
 /// The system to solve and where it came from.
 pub(crate) struct Input {
@@ -62,37 +35,51 @@ const NEGLIGIBLE_CORRECTION: f64 = 1e-14;
 impl SolveArguments {
     /// Returns whether the input is an edge table rather than a matrix.
     pub(crate) fn is_network(&self) -> bool {
-        is_csv(&self.matrix)
+        self.network.is_table(&self.matrix)
     }
 
     pub(super) fn read_input(&self) -> Result<Input, InputError> {
-        let NetworkArguments { ground, inject } = &self.network;
         if !self.is_network() {
-            if !ground.is_empty() || !inject.is_empty() {
+            if self.network.has_flags() {
                 return Err(InputError::NotANetwork { path: self.matrix.clone() });
             }
             let (system, b) = read_system(&self.matrix, self.b.as_deref())?;
             return Ok(Input { system, b, network: None });
         }
 
-        if self.b.is_some() {
-            return Err(InputError::BWithNetwork);
-        }
-        if inject.is_empty() {
-            return Err(InputError::NoInjection);
-        }
-
-        let table_error = |source| InputError::Network { path: self.matrix.clone(), source };
-        let table = open_table(&self.matrix).map_err(table_error)?;
-        let network = table.to_network(ground, inject).map_err(table_error)?;
+        let (table, network) = self.network.read(&self.matrix, self.b.as_deref())?;
+        let b = match &self.b {
+            Some(path) => BSource::Explicit(path.clone()),
+            None if self.network.inject.is_empty() => return Err(InputError::NoInjection),
+            None => BSource::Injections(self.network.inject.len()),
+        };
         let system = network.system().expect("a table has edges");
         let network = Network { table, network, system: system.clone() };
-        let b = BSource::Injections(inject.len());
         Ok(Input { system, b, network: Some(network) })
     }
 }
 
+impl Input {
+    /// Reads an initial guess. For a network, it can be a table of potentials by node.
+    pub(super) fn read_guess(&self, path: &Path) -> Result<Vec<f64>, InputError> {
+        let file = read_bytes(path)?;
+        if let Some(network) = &self.network {
+            let potentials = network.table.read_potentials(&file, network.labels());
+            if let Some(potentials) = potentials.map_err(table_error(path))? {
+                return Ok(potentials);
+            }
+        }
+        let guess = read_b(&file[..], self.system.order());
+        Ok(guess.map_err(|source| FileError::Malformed { path: path.to_owned(), source })?)
+    }
+}
+
 impl Network {
+    /// Returns the names of the columns that were read from the table.
+    pub(crate) fn used_columns(&self) -> &str {
+        &self.table.used_columns
+    }
+
     /// Describes an undetermined component by its node names. Returns the description and a hint.
     pub(crate) fn describe_undetermined(&self, undetermined: &Undetermined) -> (String, String) {
         let name = |unknown: u32| self.labels()[unknown as usize].clone();
@@ -155,7 +142,7 @@ impl Network {
     pub(crate) fn potentials(self, x: &[f64]) -> Vec<Potential> {
         // The labels are the ungrounded nodes, in the same order.
         let mut unknowns = self.labels().iter().zip(x).peekable();
-        let potentials = self.table.nodes.iter().map(|node| {
+        let potentials = self.table.nodes().iter().map(|node| {
             let potential = unknowns
                 .next_if(|(label, _)| *label == node)
                 .map_or(0.0, |(_, potential)| *potential);

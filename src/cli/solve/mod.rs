@@ -2,7 +2,7 @@
 
 mod driver;
 mod entries;
-pub(super) mod input;
+mod input;
 mod output;
 pub(super) mod progress;
 mod report;
@@ -17,23 +17,23 @@ use std::time::Duration;
 use clap::Args;
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 use driver::{Limits, drive};
-use input::{Input, NetworkArguments};
+use input::Input;
 use output::{check_writable, write_solution};
 use owo_colors::Stream;
 use progress::ProgressDisplay;
 use report::{Report, Timing};
 use signal_hook::flag;
-use weir_formats::edge_table::EdgeTableError;
 use weir_memory::{Reserve, Shortage, Size};
 use weir_protocol::values::byte_size::parse_bytes;
 use weir_runtime::clock::Clock;
-use weir_runtime::system_files::{FileError, read_vector};
+use weir_runtime::system_files::FileError;
 use weir_solver::advanced::analysis::Analysis;
 use weir_solver::advanced::entries::EntrySolveError;
 use weir_solver::advanced::{LinearSystem, Mode, OptionError, SolverExt};
 use weir_solver::{ErrorKind, MethodName, Options, PreconditionerName, Solver, Sweep};
 
 use crate::cli::duration::parse_duration;
+use crate::cli::network_files::{NetworkArguments, NetworkError};
 use crate::cli::output::Stdout;
 use crate::cli::{OutputFormat, fail};
 
@@ -66,9 +66,9 @@ pub(crate) struct SolveArguments {
     /// a network (.csv); - reads standard input
     #[arg(value_name = "A.mtx")]
     matrix: PathBuf,
-    /// Right-hand side b in Matrix Market or .npy format, or one number per line [default: A_b.mtx
-    /// next to A.mtx (A_b.npy next to A.npz), else the right-hand side in the matrix file, else all
-    /// ones]
+    /// Right-hand side b in Matrix Market or .npy format, or as a column of numbers; for a network,
+    /// a table of injections [default: A_b.mtx next to A.mtx (A_b.npy next to A.npz), else the
+    /// right-hand side in the matrix file, else all ones]
     #[arg(value_name = "b.mtx")]
     b: Option<PathBuf>,
     /// Output file for the solution: .npy, .csv, or Matrix Market for any other extension; - writes
@@ -188,19 +188,15 @@ enum InputError {
     Options(Vec<OptionError>),
     #[error("{0}")]
     InitialGuess(weir_solver::Error),
-    #[error("{}: {source}", path.display())]
-    Network { path: PathBuf, source: EdgeTableError },
+    #[error(transparent)]
+    Network(#[from] NetworkError),
     #[error("--ground and --inject require an edge table (.csv), found {}; pass an edge table or \
          remove these flags", path.display())]
     NotANetwork { path: PathBuf },
     #[error(
-        "a .csv file is read as a resistor network, which takes no right-hand side file; omit \
-         that file and specify the currents with --inject, or pass a matrix as .mtx, .npz or .npy"
-    )]
-    BWithNetwork,
-    #[error(
         "no current is injected into the network; specify a node and a current, such as --inject \
-         battery=1 (a .csv file is read as a resistor network; pass a matrix as .mtx, .npz or .npy)"
+         battery=1, or a table of injections as the second file (a .csv file is read as a resistor \
+         network; pass a matrix as .mtx, .npz or .npy)"
     )]
     NoInjection,
     #[error(
@@ -287,9 +283,10 @@ fn solve(arguments: &SolveArguments) -> Result<Report, InputError> {
 
     let clock = Clock::system();
     let mut timing = Timing::start(&clock);
-    let Input { system, b, network } = arguments.read_input()?;
+    let input = arguments.read_input()?;
     let guess = arguments.options.initial_guess.as_deref();
-    let guess = guess.map(|path| read_vector(path, system.order())).transpose()?;
+    let guess = guess.map(|path| input.read_guess(path)).transpose()?;
+    let Input { system, b, network } = input;
     let options = Options { max_memory_bytes: arguments.options.memory_limit(&system)?, ..options };
     timing.read = timing.lap();
 
@@ -298,6 +295,7 @@ fn solve(arguments: &SolveArguments) -> Result<Report, InputError> {
 
     let to_stdout = arguments.writes_to_stdout();
     let mut report = Report::new(&arguments.matrix, &b, &system, &analysis, &options);
+    report.columns = network.as_ref().map(|network| network.used_columns().to_owned());
     match Solver::open(system, Some(analysis), guess, options, Mode::Once) {
         Ok(mut solver) => {
             timing.setup = timing.lap();

@@ -3,7 +3,7 @@
 use std::io::{self, BufRead, Read};
 
 use super::MatrixMarketError;
-use super::signatures::reject_other_formats;
+use crate::signatures;
 
 /// Maximum line length. The standard allows 1,024 characters, but comments are sometimes longer.
 const MAX_LINE_BYTES: usize = 1 << 16;
@@ -11,6 +11,17 @@ const MAX_LINE_BYTES: usize = 1 << 16;
 const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
 /// Maximum number of characters of an unexpected token to show in an error.
 const MAX_FOUND_CHARS: usize = 40;
+
+/// Returns an error if `first_line` identifies an unsupported file format.
+fn reject_other_formats(first_line: &[u8]) -> Result<(), MatrixMarketError> {
+    // Binary data must not be quoted in an error message. UTF-16 has NULs too.
+    let hint = "use a NumPy file, or a Matrix Market or Harwell-Boeing file in UTF-8";
+    let binary = first_line.contains(&0).then_some(("a binary file or UTF-16 text", hint));
+    match signatures::recognize(first_line).or(binary) {
+        Some((found, hint)) => Err(MatrixMarketError::WrongFormat { found, hint }),
+        None => Ok(()),
+    }
+}
 
 /// A line reader that reuses one buffer.
 pub(super) struct LineReader<R> {
@@ -84,21 +95,9 @@ impl<R: BufRead> LineReader<R> {
 
     /// Returns the next line that is neither blank nor a `%` comment.
     pub(crate) fn next_line(&mut self) -> Result<Option<Line<'_>>, MatrixMarketError> {
-        self.next_uncommented(b"%")
-    }
-
-    /// Returns the next line that is neither blank nor a `%` or `#` comment.
-    pub(crate) fn next_plain_line(&mut self) -> Result<Option<Line<'_>>, MatrixMarketError> {
-        self.next_uncommented(b"%#")
-    }
-
-    fn next_uncommented(
-        &mut self,
-        comment_markers: &[u8],
-    ) -> Result<Option<Line<'_>>, MatrixMarketError> {
         while self.advance()? {
             let first = self.buffer.iter().find(|byte| !byte.is_ascii_whitespace());
-            if first.is_some_and(|byte| !comment_markers.contains(byte)) {
+            if first.is_some_and(|byte| *byte != b'%') {
                 return Ok(Some(self.line()));
             }
         }
@@ -156,14 +155,6 @@ impl<R: BufRead> LineReader<R> {
         found: usize,
     ) -> MatrixMarketError {
         MatrixMarketError::Truncated { line: self.line_number, quantity, expected, found }
-    }
-
-    pub(crate) fn trailing_data(
-        &self,
-        quantity: &'static str,
-        expected: usize,
-    ) -> MatrixMarketError {
-        MatrixMarketError::TrailingData { line: self.line_number, quantity, expected }
     }
 
     /// Builds a syntax error for something that is missing at the end of the input.
@@ -432,7 +423,7 @@ impl<'a> Line<'a> {
 }
 
 /// Parses Fortran notation for reals: `1.0D+00`, or `1.0+100` for a three-digit exponent.
-fn parse_fortran_real(token: &[u8]) -> Option<f64> {
+pub(crate) fn parse_fortran_real(token: &[u8]) -> Option<f64> {
     let mut text = String::with_capacity(token.len() + 1);
     for &byte in token {
         match byte {

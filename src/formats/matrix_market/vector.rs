@@ -1,4 +1,4 @@
-//! Reads a right-hand side, from a Matrix Market file or from plain text.
+//! Reads a right-hand side from a Matrix Market file.
 
 use std::io::BufRead;
 
@@ -8,9 +8,8 @@ use super::{MatrixMarketError, ReadLimits, Triplets, read_coordinate_lines, read
 
 /// Reads the right-hand side of a system with `order` unknowns.
 ///
-/// The input is either an `order` by 1 Matrix Market matrix, or plain text with one number per line
-/// and comments that start with `%` or `#`. `order` may be untrusted, because allocations grow with
-/// the data actually read.
+/// The input is an `order` by 1 matrix. `order` may be untrusted, because allocations grow with the
+/// data actually read.
 ///
 /// # Errors
 /// Returns the first error in the input, with its line number. Returns
@@ -18,7 +17,7 @@ use super::{MatrixMarketError, ReadLimits, Triplets, read_coordinate_lines, read
 pub fn read_b(input: impl BufRead, order: usize) -> Result<Vec<f64>, MatrixMarketError> {
     let mut lines = LineReader::new(input);
     if !lines.starts_with_banner()? {
-        return read_plain(&mut lines, order);
+        return Err(lines.line().unquoted_error("`%%MatrixMarket`"));
     }
 
     let header = read_header(&mut lines)?;
@@ -76,25 +75,4 @@ fn sum_entries<R: BufRead>(
         }
     }
     Ok(b)
-}
-
-/// Maximum number of values to preallocate. Longer vectors grow as they are read.
-const MAX_RESERVED_ENTRIES: usize = 1 << 16;
-
-fn read_plain<R: BufRead>(
-    lines: &mut LineReader<R>,
-    order: usize,
-) -> Result<Vec<f64>, MatrixMarketError> {
-    let mut values = Vec::with_capacity(order.min(MAX_RESERVED_ENTRIES));
-    while let Some(mut line) = lines.next_plain_line()? {
-        if values.len() == order {
-            return Err(lines.trailing_data("numbers (one per matrix row)", order));
-        }
-        values.push(line.real().map_err(|_| line.unquoted_error("a finite number"))?);
-        line.expect_end().map_err(|_| line.unquoted_error("one number per line"))?;
-    }
-    if values.len() < order {
-        return Err(lines.truncated("numbers (one per matrix row)", order, values.len()));
-    }
-    Ok(values)
 }

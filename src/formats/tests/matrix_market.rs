@@ -2,8 +2,9 @@
 //! exact round trips.
 
 use proptest::prelude::*;
+use weir_formats::matrix_file::read_b;
 use weir_formats::matrix_market::{
-    MatrixMarketError, ReadLimits, read_b, read_matrix, write_matrix, write_vector,
+    MatrixMarketError, ReadLimits, read_matrix, write_matrix, write_vector,
 };
 use weir_solver::CsrMatrix;
 use weir_solver::advanced::{MatrixArrays, assemble};
@@ -242,15 +243,13 @@ fn other_file_formats_are_rejected_with_a_hint() {
         (&b"MATLAB 5.0 MAT-file, Platform: GLNXA64"[..], "MATLAB", "loadmat"),
         (b"\x7fELF\x02\x01\x01\0\0", "binary file", "Matrix Market"),
         (b"\x89HDF\r\n\x1a\n", "HDF5", "mmwrite"),
-        (b"\xff\xfe%\0%\0M\0", "UTF-16", "UTF-8"),
+        (b"\xff\xfe%\0M\0a\0t\0r\0i\0x\0M\0a\0r\0k\0e\0t\0", "UTF-16", "UTF-8"),
         (b"<!DOCTYPE html>\n<html>", "web page", "download"),
         (b"{\"matrix\": [[1]], \"vector\": [1]}", "JSON", "application/json"),
         (&tar, "tar archive", "tar xf"),
     ] {
-        for error in
-            [read_matrix(bytes, ReadLimits::default()).unwrap_err(), read_b(bytes, 1).unwrap_err()]
-        {
-            let message = error.to_string();
+        let matrix_error = read_matrix(bytes, ReadLimits::default()).unwrap_err();
+        for message in [matrix_error.to_string(), read_b(bytes, 1).unwrap_err().to_string()] {
             assert!(message.contains(kind) && message.contains(hint), "{message}");
         }
     }
@@ -374,15 +373,10 @@ fn b_of_wrong_size_is_rejected() {
         ),
         (
             "1\n2\n",
-            "too few numbers (one per matrix row): expected 3, found 2; check whether the file \
-             was truncated after line 2",
+            "line 2: expected 3 numbers (one per matrix row), found 2, which start in line 1",
         ),
-        (
-            "1\n2\n3\n4\n",
-            "line 4: too many numbers (one per matrix row): expected 3; remove the extra lines or \
-             correct the matrix size",
-        ),
-        ("1\n2,5\n3\n", "line 2, column 1: expected a finite number, found other text"),
+        ("1\n2\n3\n4\n", "line 4: expected 3 numbers (one per matrix row), found more"),
+        ("1\nsecret\n3\n", "line 2: expected a finite number, found other text"),
         (
             "%%MatrixMarket matrix array real symmetric\n1 1\n1\n",
             "line 1: a vector declared symmetric is not supported; write it as an n by 1 `array \

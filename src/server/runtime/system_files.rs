@@ -110,6 +110,17 @@ pub fn read_vector(path: &Path, order: usize) -> Result<Vec<f64>, FileError> {
         .map_err(|source| FileError::Malformed { path: path.to_owned(), source })
 }
 
+/// Returns the decompressed contents of a file, or of standard input for `-`.
+///
+/// # Errors
+/// Returns a [`FileError`] if the file is unreadable.
+pub fn read_bytes(path: &Path) -> Result<Vec<u8>, FileError> {
+    let mut contents = vec![];
+    let read = open(path)?.read_to_end(&mut contents);
+    read.map_err(|source| FileError::Unreadable { path: path.to_owned(), source })?;
+    Ok(contents)
+}
+
 /// Opens a file, or standard input for `-`. Gzip input is decompressed as a stream.
 ///
 /// # Errors

@@ -97,6 +97,9 @@ enum BOrigin {
 #[derive(Debug, Clone, PartialEq, Serialize)]
 pub(crate) struct Report {
     matrix: String,
+    /// The columns that were read from an edge table.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub columns: Option<String>,
     b_source: BOrigin,
     /// The file with `b`, if there is one.
     b: Option<String>,
@@ -172,6 +175,7 @@ impl Report {
 
         Self {
             matrix: matrix.display().to_string(),
+            columns: None,
             b_source,
             b,
             unknowns: system.order(),

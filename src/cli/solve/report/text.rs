@@ -37,6 +37,9 @@ impl Report {
             format_count(self.nonzeros)
         );
         line("", &format!("{size}, {}", self.properties.join(", ")));
+        if let Some(columns) = &self.columns {
+            line("columns", columns);
+        }
         line("right-hand side", &self.b_line());
 
         line("method", &self.method_line());

@@ -41,7 +41,7 @@ pub(crate) struct Arguments {
     /// Instead of `matrix`: the path of a Matrix Market, Harwell-Boeing, .npz, .npy or .json file, or
     /// of a .csv table of edges (from,to,weight or ohm), below the server's directory.
     matrix_file: Option<String>,
-    /// The path of `b`. By default it is NAME_b.mtx next to NAME.mtx; without that, `b` is all ones.
+    /// The path of `b`, or of a .csv table (node,injection). Default: NAME_b.mtx next to NAME.mtx, or ones.
     b_file: Option<String>,
     /// With `edges` or a .csv table: the labels of the nodes at potential 0.
     ground: Option<Vec<String>>,

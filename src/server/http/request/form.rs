@@ -75,7 +75,7 @@ impl Form {
         Err(Problem::new(
             ProblemKind::InvalidRequest,
             format!(
-                "the form has more than {MAX_PARTS} parts; send a network with more grounds or injections as a matrix"
+                "the form has more than {MAX_PARTS} parts; send the injections as one table in a part `inject`"
             ),
         ))
     }
@@ -137,7 +137,10 @@ impl Form {
             return Err(invalid_part("edges", "either `edges`, or `matrix` and `vector`", "both"));
         }
         let edges = inflate_if_gzip(edges, max_bytes, memory)?;
-        let parts = NetworkParts { edges, ground: self.ground, inject: self.inject };
+        let inject =
+            self.inject.into_iter().map(|part| inflate_part("inject", part, max_bytes, memory));
+        let parts =
+            NetworkParts { edges, ground: self.ground, inject: inject.collect::<Result<_, _>>()? };
         Ok(RawRequest::Network(parts, options))
     }
 

@@ -6,6 +6,7 @@
 
 use weir_formats::matrix_file;
 use weir_formats::numpy::{self, DeclaredSize};
+use weir_formats::table::{MAX_ROW_BYTES, count_line_ends};
 use weir_protocol::costs::{MAX_EDITS, MAX_INVALID_UPDATES, ReportBody, UpdateBody};
 use weir_protocol::json::MAX_ERRORS;
 use weir_protocol::parse::{
@@ -14,7 +15,7 @@ use weir_protocol::parse::{
 use weir_protocol::problem::Problem;
 use weir_protocol::queries::what_if::{MAX_MALFORMED_CASES, WhatIfBody};
 use weir_protocol::socket::read_solve;
-use weir_protocol::solve::edge_table::NetworkParts;
+use weir_protocol::solve::edge_table::{NetworkParts, is_injection_table};
 use weir_protocol::solve::options::RequestOptions;
 use weir_protocol::solve::{SolveBody, SolveRequest};
 use weir_solver::CsrMatrix;
@@ -24,8 +25,21 @@ use weir_solver::CsrMatrix;
 /// are freed. Harwell-Boeing files have many entries per line, so their declared entry count is
 /// used instead.
 const BYTES_PER_MATRIX_LINE: u64 = 56;
-/// Bytes of decoded memory to reserve per line of an uploaded right-hand side file: one `f64`.
+/// Bytes of decoded memory to reserve per line of a Matrix Market vector: one `f64`.
 const BYTES_PER_VECTOR_LINE: u64 = 8;
+/// Memory per line of a vector in a table: its value in a growing vector, and its sorted position.
+const BYTES_PER_TABLE_VALUE: u64 = 48;
+/// Memory per byte of a vector in a table: a growing copy of the file, and its text.
+const BYTES_PER_VECTOR_BYTE: u64 = 6;
+/// Memory per byte of the longest possible row of a table. Each byte can end a cell, whose position is
+/// stored in a growing vector, for the header and for the current row.
+const BYTES_PER_ROW_BYTE: u64 = 48;
+/// Memory per byte of a table that is not ASCII. Decoding can triple the text, and so can the
+/// normalization of a name.
+const BYTES_PER_NON_ASCII_TABLE_BYTE: u64 = 64;
+/// Memory per byte of a table in ASCII. A name is stored as written, in two normalized forms, and twice
+/// as a label.
+const BYTES_PER_ASCII_TABLE_BYTE: u64 = 8;
 /// Memory per line of an edge table, apart from the text of its node names. A line adds an edge,
 /// four COO and four CSR entries, and up to two nodes, each stored in a list and in an index.
 /// Measured: 450 bytes in a grid, and 730 if every line adds two nodes.
@@ -41,7 +55,7 @@ const BYTES_PER_UPDATE_NUMBER: u64 = 64;
 const BYTES_PER_NUMPY_LABEL: u64 = 256;
 /// Memory per error or warning that is reported for an item of an array.
 pub(crate) const BYTES_PER_ERROR: u64 = 512;
-/// Memory per byte of the text that names are read from, in an edge table or a NumPy archive.
+/// Memory per byte of the text that names are read from in a NumPy archive.
 const BYTES_PER_NAME_BYTE: u64 = 4;
 
 /// Memory for a JSON text as a tree of values: per item of an array or field of an object, per array or
@@ -81,7 +95,10 @@ impl RawRequest {
                 estimate_file_bytes(matrix, vector.as_deref())
                     + estimate_vector_bytes(initial_guess.as_deref())
             }
-            Self::Network(NetworkParts { edges, .. }, _) => estimate_table_bytes(edges),
+            Self::Network(NetworkParts { edges, inject, .. }, _) => {
+                let tables = inject.iter().filter(|part| is_injection_table(part));
+                tables.chain([edges]).map(|table| estimate_table_bytes(table)).sum()
+            }
         }
     }
 
@@ -200,12 +217,17 @@ fn estimate_array_bytes(file: &[u8], size: DeclaredSize, bytes_per_number: u64) 
     [buffers, numbers, labels, text].into_iter().fold(0, u64::saturating_add)
 }
 
-/// Returns an upper bound on the memory for a decoded table of edges, in bytes.
-pub fn estimate_table_bytes(edges: &[u8]) -> u64 {
-    // A CSV record can also end with a carriage return alone.
-    let crlf_count = memchr::memmem::find_iter(edges, b"\r\n").count() as u64;
-    let lines = 1 + count_byte(edges, b'\n') + count_byte(edges, b'\r') - crlf_count;
-    BYTES_PER_EDGE * lines + BYTES_PER_NAME_BYTE * edges.len() as u64
+/// Returns an upper bound on the memory for a decoded table of edges or injections, in bytes.
+pub fn estimate_table_bytes(table: &[u8]) -> u64 {
+    let non_ascii = table.iter().filter(|byte| !byte.is_ascii()).count() as u64;
+    BYTES_PER_EDGE * (1 + count_line_ends(table) as u64)
+        + BYTES_PER_ASCII_TABLE_BYTE * (table.len() as u64 - non_ascii)
+        + BYTES_PER_NON_ASCII_TABLE_BYTE * non_ascii
+        + estimate_row_bytes(table)
+}
+
+fn estimate_row_bytes(table: &[u8]) -> u64 {
+    BYTES_PER_ROW_BYTE * table.len().min(MAX_ROW_BYTES) as u64
 }
 
 /// Returns an upper bound on the memory for a JSON text as a tree of values, which the MCP SDK
@@ -219,10 +241,16 @@ pub fn estimate_tree_bytes(text: &[u8]) -> u64 {
         + TREE_BYTES_PER_TEXT_BYTE * text.len() as u64
 }
 
-fn estimate_vector_bytes(file: Option<&[u8]>) -> u64 {
+/// Returns an upper bound on the memory for a decoded vector file, in bytes.
+pub fn estimate_vector_bytes(file: Option<&[u8]>) -> u64 {
     match file {
         Some(file) if numpy::is_numpy(file) => estimate_numpy_bytes(file),
-        Some(file) => BYTES_PER_VECTOR_LINE * count_lines(file),
+        Some(file) if matrix_file::has_banner(file) => BYTES_PER_VECTOR_LINE * count_lines(file),
+        Some(file) => {
+            BYTES_PER_TABLE_VALUE * (1 + count_line_ends(file) as u64)
+                + BYTES_PER_VECTOR_BYTE * file.len() as u64
+                + estimate_row_bytes(file)
+        }
         None => 0,
     }
 }

@@ -22,8 +22,15 @@ pub struct NetworkParts {
     pub edges: Vec<u8>,
     /// The names of the nodes at potential 0.
     pub ground: Vec<Vec<u8>>,
-    /// The injected currents, each as `NODE=AMOUNT`.
+    /// The injected currents, each as `NODE=AMOUNT` or as a [table](is_injection_table).
     pub inject: Vec<Vec<u8>>,
+}
+
+/// Returns whether an `inject` part is a table, which unlike a `NODE=AMOUNT` pair has a line end.
+pub fn is_injection_table(part: &[u8]) -> bool {
+    let is_pair = part.len() <= MAX_PART_BYTES
+        && std::str::from_utf8(part).is_ok_and(|text| parse_injection(text).is_ok());
+    !is_pair && (part.contains(&b'\n') || part.contains(&b'\r'))
 }
 
 impl SolveRequest {
@@ -32,31 +39,45 @@ impl SolveRequest {
     /// # Errors
     /// Returns a problem that names the invalid part.
     pub fn from_network(parts: &NetworkParts, options: RequestOptions) -> Result<Self, Problem> {
-        let grounds = parse_parts("ground", &parts.ground, |node| Ok(node.trim().to_owned()))?;
-        let injections = parse_parts("inject", &parts.inject, parse_injection)?;
-        if injections.is_empty() {
+        let ground = Vec::from_iter(parts.ground.iter().map(Vec::as_slice));
+        let grounds = parse_parts("ground", &ground, |node| Ok(node.trim().to_owned()))?;
+        let (tables, pairs): (Vec<_>, Vec<_>) =
+            parts.inject.iter().map(Vec::as_slice).partition(|part| is_injection_table(part));
+        let injections = parse_parts("inject", &pairs, parse_injection)?;
+        if parts.inject.is_empty() {
             let detail = "no current is injected into the network; specify a node and a current, \
                  such as battery=1";
             return Err(part_problem(ProblemKind::InvalidRequest, "inject", detail));
         }
-        Self::from_edge_table(&parts.edges, &grounds, &injections, options)
+        Self::from_edge_table(&parts.edges, &grounds, injections, &tables, options)
     }
 
     /// Builds the nodal system of a network. Its unknowns are the potentials of the ungrounded
-    /// nodes, in order of first appearance in the table, and their labels are the node names.
+    /// nodes, in order of first appearance in the table, and their labels are the node names. The
+    /// `injection_tables` add to the `injections`.
     ///
     /// # Errors
     /// Returns a problem that names `edges`, `ground` or `inject`.
     pub fn from_edge_table(
         csv: &[u8],
         grounds: &[String],
-        injections: &[Injection],
+        mut injections: Vec<Injection>,
+        injection_tables: &[&[u8]],
         mut options: RequestOptions,
     ) -> Result<Self, Problem> {
         let table = EdgeTable::read(csv).map_err(|error| {
             part_problem(ProblemKind::MalformedBody, "edges", &error.to_string())
         })?;
-        let network = table.to_network(grounds, injections).map_err(|error| {
+        for file in injection_tables {
+            let read = table.read_injections(file, grounds).map_err(|error| {
+                part_problem(ProblemKind::InvalidRequest, "inject", &error.to_string())
+            })?;
+            injections.extend(read.injections);
+            let warning = |detail| Warning { pointer: "inject".to_owned(), detail };
+            options.warnings.extend(read.warnings.into_iter().map(warning));
+        }
+
+        let network = table.to_network(grounds, &injections).map_err(|error| {
             let part = match &error {
                 EdgeTableError::UnknownNode { name, .. } if grounds.contains(name) => "ground",
                 EdgeTableError::AllGrounded => "ground",
@@ -73,11 +94,11 @@ impl SolveRequest {
 /// Parses every part called `name`. `parse` fails with a description of the expected form.
 fn parse_parts<T>(
     name: &str,
-    parts: &[Vec<u8>],
+    parts: &[&[u8]],
     parse: fn(&str) -> Result<T, &'static str>,
 ) -> Result<Vec<T>, Problem> {
     let invalid = |detail: String| part_problem(ProblemKind::InvalidRequest, name, &detail);
-    let parse_part = |part: &Vec<u8>| {
+    let parse_part = |part: &&[u8]| {
         let text = std::str::from_utf8(part).ok().filter(|text| text.len() <= MAX_PART_BYTES);
         let text = text
             .ok_or_else(|| invalid(format!("expected at most {MAX_PART_BYTES} bytes of UTF-8")))?;
@@ -86,7 +107,7 @@ fn parse_parts<T>(
     parts.iter().map(parse_part).collect()
 }
 
-/// Returns warnings about the nodes that `x` refers to, ignored columns and limited accuracy.
+/// Returns warnings about the nodes that `x` refers to, the columns, and likely mistakes.
 fn table_warnings(table: &EdgeTable, labels: &[String]) -> impl Iterator<Item = Warning> + use<> {
     let listed = labels.iter().take(MAX_LISTED_NODES);
     let listed = Vec::from_iter(listed.map(|node| format!("{node:.40}"))).join(", ");
@@ -95,16 +116,13 @@ fn table_warnings(table: &EdgeTable, labels: &[String]) -> impl Iterator<Item = 
         "the unknowns are the potentials of the ungrounded nodes, in order of first appearance: \
          {listed}{rest}"
     );
-    let ignored = (!table.ignored_columns.is_empty()).then(|| {
-        let columns = table.ignored_columns.iter().map(|column| format!("`{column:.40}`"));
-        format!("ignored the columns {}", Vec::from_iter(columns).join(", "))
-    });
+    let columns = format!("used the columns {}", table.used_columns);
     let scaling = table.is_badly_scaled().then(|| {
         "the resistances differ by a factor of more than 100,000, so the matrix loses digits; \
          `weir solve` corrects for this"
             .to_owned()
     });
-    let details = [order].into_iter().chain(ignored).chain(scaling);
+    let details = [order, columns].into_iter().chain(table.warnings.clone()).chain(scaling);
     details.map(|detail| Warning { pointer: "edges".to_owned(), detail })
 }
 

@@ -107,7 +107,7 @@ fn file_problem(file: &str, error: &MatrixFileError) -> Problem {
     let kind = match error {
         MatrixFileError::Text(MatrixMarketError::BShape { .. }) => ProblemKind::InvalidSystem,
         MatrixFileError::Text(MatrixMarketError::TooLarge { .. }) => ProblemKind::BodyTooLarge,
-        MatrixFileError::Text(_) => ProblemKind::MalformedBody,
+        MatrixFileError::Text(_) | MatrixFileError::Table(_) => ProblemKind::MalformedBody,
         MatrixFileError::Numpy(error) => match **error {
             NumpyError::Shape { .. } => ProblemKind::InvalidSystem,
             NumpyError::TooLarge { .. } => ProblemKind::BodyTooLarge,

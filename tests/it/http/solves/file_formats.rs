@@ -133,6 +133,15 @@ fn edge_table_is_solved_as_a_resistor_network() {
 }
 
 #[test]
+fn injections_are_uploaded_as_a_table() {
+    let server = TestServer::start();
+    let edges = &b"Feeder 12\r\nfrom;to;ohm\r\nS\xfcd;b;0,5\r\nb;g;2\r\n;;\r\n"[..];
+    let table = "node,injection\nSüd,3\n".as_bytes();
+    let parts = [("edges", edges), ("ground", b"g"), ("inject", table), ("inject", b"b=-1")];
+    check_solved(post_form(&server, SOLVE, &parts), &[5.5, 4.0]);
+}
+
+#[test]
 fn unknown_column_of_an_edge_table_causes_a_warning() {
     let server = TestServer::start();
     let edges = &b"from,to,ohm,length\na,0,2,5"[..];

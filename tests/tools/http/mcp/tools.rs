@@ -245,6 +245,7 @@ fn files_are_read_in_every_format_but_only_below_the_directory() {
         ("leak.mtx", IDENTITY),
         ("-", IDENTITY),
         ("net.csv", "from,to,ohm\na,b,2\nb,c,3\n"),
+        ("loads.csv", "node;load\na;-1\n"),
     ] {
         fs::write(root.join(name), text).unwrap();
     }
@@ -277,6 +278,8 @@ fn files_are_read_in_every_format_but_only_below_the_directory() {
     client.fails(SOLVE, json!({ "matrix_file": "net.csv" }), &["`inject`", "amount"]);
     let inject = json!([{ "node": "a", "amount": 1 }]);
     let network = json!({ "matrix_file": "net.csv", "ground": ["c"], "inject": inject });
+    assert_solution(&client.ok(SOLVE, network), &[5.0, 3.0]);
+    let network = json!({ "matrix_file": "net.csv", "ground": ["c"], "b_file": "loads.csv" });
     assert_solution(&client.ok(SOLVE, network), &[5.0, 3.0]);
 
     for file in ["it/cases/numpy/coo.npz", "fuzz/corpus/matrix_market/harwell_boeing.rsa"] {

@@ -43,3 +43,8 @@ fn text_cell(name: &str) -> Cow<'_, str> {
         Cow::Borrowed(name)
     }
 }
+
+/// Returns the name for which [`write()`] produces `cell`.
+pub(crate) fn without_formula_prefix(cell: &str) -> &str {
+    cell.strip_prefix('\'').filter(|name| text_cell(name) == cell).unwrap_or(cell)
+}

@@ -1,0 +1,158 @@
+//! Turns the cells of one row into an edge.
+
+use weir_solver::{Edge, Limits};
+
+use super::columns::{Columns, Quantity};
+use crate::table::{DecimalMark, Row, TableError, column_key, quoted};
+
+const TRUE: [&str; 12] =
+    ["true", "t", "yes", "y", "on", "in", "inservice", "closed", "active", "wahr", "vrai", "ja"];
+const FALSE: [&str; 12] = [
+    "false",
+    "f",
+    "no",
+    "n",
+    "off",
+    "out",
+    "outofservice",
+    "open",
+    "inactive",
+    "falsch",
+    "faux",
+    "nein",
+];
+
+/// A row, with all that is needed to read its cells.
+pub(super) struct Cells<'r> {
+    pub header: &'r Row,
+    pub row: &'r Row,
+    pub mark: DecimalMark,
+}
+
+impl Cells<'_> {
+    /// Reads the edge, except for its ends. Without a name, it is named by its `index`.
+    pub(super) fn edge(&self, columns: &Columns, index: usize) -> Result<Edge, TableError> {
+        self.reject_unsupported(columns)?;
+        let lines = self.factor(columns.parallel)?;
+        let weight = self.weight(columns, lines)?;
+        let offset = lines * self.number(columns.offset)?.unwrap_or_default();
+        let limits = self.limits(columns, lines)?;
+        let name = self.text(columns.name).map_or_else(|| index.to_string(), str::to_owned);
+        Ok(Edge { name, from: None, to: None, weight, shift: 0.0, offset, limits })
+    }
+
+    /// Reads a cell such as `1`, `False` or `open`, if the table has the `column`.
+    pub(super) fn flag(&self, column: Option<usize>) -> Result<Option<bool>, TableError> {
+        let Some(column) = column else { return Ok(None) };
+        let cell = self.row.cell(column);
+        let number = cell.replace(',', ".").parse::<f64>().ok();
+        let word = column_key(cell);
+        if number == Some(1.0) || TRUE.contains(&&*word) {
+            Ok(Some(true))
+        } else if number == Some(0.0) || FALSE.contains(&&*word) {
+            Ok(Some(false))
+        } else {
+            Err(self.invalid(column, "1, 0, true or false"))
+        }
+    }
+
+    /// Reads a number, or `None` if the cell is empty or the table lacks the `column`.
+    pub(super) fn number(&self, column: Option<usize>) -> Result<Option<f64>, TableError> {
+        let (Some(column), Some(cell)) = (column, self.text(column)) else { return Ok(None) };
+        let number = self.mark.parse(cell);
+        number.map(Some).ok_or_else(|| self.invalid(column, "a finite number or an empty cell"))
+    }
+
+    fn text(&self, column: Option<usize>) -> Option<&str> {
+        Some(self.row.cell(column?)).filter(|cell| !cell.is_empty())
+    }
+
+    /// Reads a positive number, which is 1 if there is none.
+    fn factor(&self, column: Option<usize>) -> Result<f64, TableError> {
+        match (column, self.number(column)?) {
+            (Some(column), Some(factor)) if factor <= 0.0 => {
+                Err(self.invalid(column, "a number above 0"))
+            }
+            (_, factor) => Ok(factor.unwrap_or(1.0)),
+        }
+    }
+
+    fn weight(&self, columns: &Columns, lines: f64) -> Result<f64, TableError> {
+        if let Some(length) = columns.length.filter(|_| self.text(columns.length).is_none()) {
+            return Err(self.invalid(length, "a length"));
+        }
+        // MATPOWER gives a line the tap ratio 0.
+        let is_line = self.number(columns.tap)? == Some(0.0);
+        let tap = if is_line { 1.0 } else { self.factor(columns.tap)? };
+        let scale = lines / (tap * self.factor(columns.length)?);
+
+        let value = self.mark.parse(self.row.cell(columns.value));
+        let (weight, expected) = match columns.quantity {
+            Quantity::Conductance => (
+                value.filter(|value| *value >= 0.0).map(|value| scale * value),
+                "a conductance of 0 or more",
+            ),
+            Quantity::Resistance => (
+                value.filter(|value| *value > 0.0).map(|value| scale / value),
+                "a resistance above 0 (for a short circuit, give both nodes the same name)",
+            ),
+            Quantity::Reactance => (
+                value.map(|value| scale / value),
+                "a reactance other than 0 (for a short circuit, give both nodes the same name)",
+            ),
+        };
+        weight
+            .filter(|weight| weight.is_finite())
+            .ok_or_else(|| self.invalid(columns.value, expected))
+    }
+
+    fn limits(&self, columns: &Columns, lines: f64) -> Result<Limits, TableError> {
+        let bound = |column| Ok(self.number(column)?.map(|bound| lines * bound));
+        let rating: Option<f64> = bound(columns.limit)?;
+        match (bound(columns.min)?, bound(columns.max)?, rating.filter(|rating| *rating != 0.0)) {
+            (min, max, None) => Ok(Limits { min, max }),
+            (None, None, Some(rating)) => {
+                Ok(Limits::symmetric(rating * self.factor(columns.limit_factor)?))
+            }
+            (.., Some(_)) => {
+                let expected = "no `limit` together with `min` or `max`";
+                Err(TableError::unexpected(self.row.line, expected, "both"))
+            }
+        }
+    }
+
+    fn reject_unsupported(&self, columns: &Columns) -> Result<(), TableError> {
+        let differs = |column, neutral: f64| -> Result<Option<usize>, TableError> {
+            Ok(self.number(column)?.filter(|number| *number != neutral).and(column))
+        };
+        let refusals = [
+            (
+                differs(columns.shift, 0.0)?,
+                "the flow that a phase shift causes depends on the base power, which the table \
+                 lacks; replace the column with `offset`, which is −weight × shift in radians, in \
+                 the unit of the injections",
+            ),
+            (
+                differs(columns.circuits, 1.0)?,
+                "the values can be those of one line or of all; rename the column to `parallel` if \
+                 they are those of one, or else remove it",
+            ),
+            (
+                self.text(columns.line_type).and(columns.line_type),
+                "PyPSA replaces `x` with that of the standard type; call \
+                 `calculate_dependent_values()` before the export, and remove the column",
+            ),
+        ];
+        let refusal = refusals.into_iter().find_map(|(column, reason)| {
+            let column = format!("{:.40}", self.header.cell(column?));
+            Some(TableError::Unsupported { line: self.row.line, column, reason })
+        });
+        refusal.map_or(Ok(()), Err)
+    }
+
+    pub(super) fn invalid(&self, column: usize, expected: &str) -> TableError {
+        let cell = quoted(self.row.cell(column));
+        let found = format!("{cell} in the column {}", quoted(self.header.cell(column)));
+        TableError::unexpected(self.row.line, expected, found)
+    }
+}

@@ -1,0 +1,286 @@
+//! What the columns of an edge table mean, in weir's own names and in those of MATPOWER, PyPSA and
+//! pandapower. The names here are [keys](column_key).
+
+use crate::spelling::closest;
+use crate::table::{Row, Table, TableError, column_key};
+
+/// The names of one meaning. A name of a later list counts only if none of an earlier list is there:
+/// beside `from`, a column `source` says where the data comes from.
+type Names = &'static [&'static [&'static str]];
+
+const FROM: Names =
+    &[&["from", "frombus"], &["fbus", "bus0", "fromnode", "busfrom"], &["source", "node1"]];
+const TO: Names = &[&["to", "tobus"], &["tbus", "bus1", "tonode", "busto"], &["target", "node2"]];
+const LIMIT: Names = &[&["limit"], &["rating", "ratea", "snom"]];
+const LENGTH: Names = &[&["lengthkm"], &["length"]];
+pub(super) const STATUS: Names =
+    &[&["status", "brstatus", "genstatus", "inservice", "active", "enabled", "closed", "online"]];
+const OUTAGE: Names = &[&["outofservice", "open", "disabled"]];
+
+const CONDUCTANCE: &[&str] = &["weight", "siemens", "conductance"];
+const OHM: &[&str] = &["ohm", "ohms"];
+const REACTANCE: &[&str] = &["reactance", "brx", "xohm"];
+const REACTANCE_PER_KM: &[&str] = &["xohmperkm", "xohmkm", "xperkm", "reactanceohmkm"];
+const RESISTANCE: &[&str] = &["r", "brr", "rohm"];
+const RESISTANCE_PER_KM: &[&str] =
+    &["rohmperkm", "rohmkm", "rperkm", "ohmperkm", "resistanceohmkm"];
+
+const TAP: &[&str] = &["tap", "tapratio"];
+const SHIFT: &[&str] = &["shift", "phaseshift", "shiftdegree", "shiftdeg", "shiftangle"];
+/// Numbers of parallel lines of which it is unknown whether the weight includes them.
+const CIRCUITS: &[&str] = &["numparallel", "circuits", "parallellines"];
+/// The columns that PyPSA has for transformers, but not for lines.
+const PYPSA_TRANSFORMER: &[&str] = &["tapratio", "tapside", "tapposition", "phaseshift", "model"];
+
+/// The optional columns, each with the words by which other tables name it.
+const OPTIONAL_COLUMNS: [(&str, &[&str]); 8] = [
+    ("max", &["max", "maximum", "upper"]),
+    ("min", &["min", "minimum", "lower"]),
+    ("limit", &["limit", "limits", "capacity", "rating", "rate"]),
+    ("offset", &["offset", "offsets", "shift"]),
+    ("name", &[]),
+    ("status", &["status"]),
+    ("tap_ratio", &["tap"]),
+    ("parallel", &["parallel"]),
+];
+
+/// Columns of the grid tools that resemble an optional column, but change no DC power flow.
+const UNRELATED: [&str; 14] = [
+    "angmin",
+    "angmax",
+    "muangmin",
+    "muangmax",
+    "rateb",
+    "ratec",
+    "vangmin",
+    "vangmax",
+    "snommin",
+    "snommax",
+    "mulower",
+    "muupper",
+    "maxika",
+    "maxloadingpercent",
+];
+
+/// What the column that gives the weight holds.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Quantity {
+    Conductance,
+    Resistance,
+    Reactance,
+}
+
+/// The positions of the columns of an edge table.
+#[derive(Debug)]
+pub(super) struct Columns {
+    pub ends: [usize; 2],
+    pub value: usize,
+    pub quantity: Quantity,
+    /// Present if `value` is per kilometer.
+    pub length: Option<usize>,
+    pub name: Option<usize>,
+    pub offset: Option<usize>,
+    pub min: Option<usize>,
+    pub max: Option<usize>,
+    pub limit: Option<usize>,
+    /// PyPSA's `s_max_pu`, which multiplies `s_nom`.
+    pub limit_factor: Option<usize>,
+    pub status: Option<usize>,
+    /// The opposite of `status`.
+    pub outage: Option<usize>,
+    pub tap: Option<usize>,
+    pub parallel: Option<usize>,
+    // The table is refused if one of these has an effect.
+    pub shift: Option<usize>,
+    pub circuits: Option<usize>,
+    pub line_type: Option<usize>,
+}
+
+/// Finds the header of an edge table.
+pub(super) fn find_table(text: &str) -> Result<Table<'_>, TableError> {
+    let has = |row: &Row, names: Names| names.iter().any(|keys| row.has_column(keys));
+    Table::find(text, |row| has(row, FROM) && has(row, TO)).ok_or_else(|| {
+        let guess = Table::find(text, |row| row.filled().count() >= 3);
+        missing_columns(guess.as_ref().map(|table| &table.header))
+    })
+}
+
+fn missing_columns(header: Option<&Row>) -> TableError {
+    let expected = "a header with the columns `from`, `to` and one of `weight`, `siemens`, `ohm`, \
+                    `x` or `reactance`, separated by commas, semicolons or tabs";
+    let found = header.and_then(|header| header.list_columns(|_| true));
+    let found = found.unwrap_or_else(|| "no row with three cells".to_owned());
+    TableError::unexpected(header.map_or(1, |header| header.line), expected, found)
+}
+
+impl Columns {
+    /// Assigns the meanings.
+    ///
+    /// # Errors
+    /// Fails if a column is missing or seems misnamed, or two compete for a meaning.
+    pub(super) fn find(header: &Row) -> Result<Self, TableError> {
+        let required = |column: Option<usize>| column.ok_or_else(|| missing_columns(Some(header)));
+        let own = |name: &str| header.find_column(&format!("`{name}`"), &[&[name]]);
+        let from = required(header.find_column("the first node", FROM)?)?;
+        let to = required(header.find_column("the second node", TO)?)?;
+        let value = required(find_value(header)?)?;
+        let key = column_key(header.cell(value));
+        let quantity = Quantity::of(&key);
+
+        let is_pypsa = column_key(header.cell(from)) == "bus0";
+        if is_pypsa && key == "x" {
+            reject_pypsa_transformers(header)?;
+        }
+        // MATPOWER's `ratio` and `angle` are common words, which other tables use for other things.
+        let in_grid = |keys: &'static [&'static str]| match quantity {
+            Quantity::Reactance => keys,
+            Quantity::Conductance | Quantity::Resistance => &[],
+        };
+
+        let columns = Self {
+            ends: [from, to],
+            value,
+            quantity,
+            length: find_length(header, &key)?,
+            name: own("name")?,
+            offset: own("offset")?,
+            min: own("min")?,
+            max: own("max")?,
+            limit: header.find_column("the limit", LIMIT)?,
+            limit_factor: own("smaxpu")?,
+            status: header.find_column("the status", STATUS)?,
+            outage: header.find_column("the status", OUTAGE)?,
+            tap: header.find_column("the tap ratio", &[TAP, in_grid(&["ratio"])])?,
+            parallel: own("parallel")?,
+            shift: header.find_column("the phase shift", &[SHIFT, in_grid(&["angle"])])?,
+            // PyPSA uses `num_parallel` only for a line with a `type`.
+            circuits: header.find_column("the number of lines", &[CIRCUITS])?.filter(|_| !is_pypsa),
+            line_type: own("type").ok().flatten().filter(|_| is_pypsa),
+        };
+        columns.reject_misnamed(header)?;
+        Ok(columns)
+    }
+
+    /// Returns the columns that hold numbers.
+    pub(super) fn numeric(&self) -> Vec<usize> {
+        let limits = [self.min, self.max, self.limit, self.limit_factor];
+        let factors = [self.length, self.tap, self.parallel, self.circuits];
+        let others = [Some(self.value), self.offset, self.shift];
+        limits.into_iter().chain(factors).chain(others).flatten().collect()
+    }
+
+    /// Returns all columns that are read.
+    pub(super) fn used(&self) -> Vec<usize> {
+        let texts = [self.name, self.status, self.outage, self.line_type];
+        texts.into_iter().flatten().chain(self.ends).chain(self.numeric()).collect()
+    }
+
+    fn reject_misnamed(&self, header: &Row) -> Result<(), TableError> {
+        let found = [
+            self.max,
+            self.min,
+            self.limit,
+            self.offset,
+            self.name,
+            self.status,
+            self.tap,
+            self.parallel,
+        ];
+        let missing = OPTIONAL_COLUMNS.iter().zip(found).filter(|(_, column)| column.is_none());
+        let missing = Vec::from_iter(missing.map(|((name, _), _)| *name));
+        let used = self.used();
+
+        for (column, name) in header.cells().enumerate() {
+            let key = column_key(name);
+            if used.contains(&column) || UNRELATED.contains(&&*key) || CIRCUITS.contains(&&*key) {
+                continue;
+            }
+            if let Some(intended) = intended_column(name, &missing) {
+                let found = format!("{name:.40}");
+                return Err(TableError::MisnamedColumn { line: header.line, found, intended });
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Quantity {
+    fn of(key: &str) -> Self {
+        if CONDUCTANCE.contains(&key) {
+            Self::Conductance
+        } else if key.starts_with('x')
+            || REACTANCE.contains(&key)
+            || REACTANCE_PER_KM.contains(&key)
+        {
+            Self::Reactance
+        } else {
+            Self::Resistance
+        }
+    }
+}
+
+/// Finds the column that gives the weight. A reactance wins over a resistance, as in a DC power
+/// flow. `x` beside `y` is a coordinate.
+fn find_value(header: &Row) -> Result<Option<usize>, TableError> {
+    let is_coordinate = header.has_column(&["x"]) && header.has_column(&["y"]);
+    let x: &[&str] = if is_coordinate { &[] } else { &["x"] };
+    let reactance = [x, REACTANCE, REACTANCE_PER_KM].concat();
+    let has_reactance = header.has_column(&reactance) || header.has_column(&["xpu"]);
+    let resistance: &[&str] = if has_reactance { &[] } else { &["resistance"] };
+    let first = [CONDUCTANCE, OHM, &reactance, resistance].concat();
+
+    let value = header.find_column("the weight", &[&first, &["xpu"]])?;
+    // Beside `r`, or alone, that `x` may be a reactance after all.
+    if value.is_none() && is_coordinate {
+        return Err(TableError::Ambiguous {
+            line: header.line,
+            readings: "beside `y`, the column `x` can be a coordinate or a reactance".to_owned(),
+            hint: "name the column that gives the weight `reactance`, `ohm` or `weight`",
+        });
+    }
+    if value.is_some() {
+        return Ok(value);
+    }
+
+    // A resistance must not stand in for a reactance whose name is unknown, such as `X (%)`.
+    header.find_column("the weight", &[&[RESISTANCE, RESISTANCE_PER_KM].concat()]).map(|column| {
+        let is_like_reactance = |key: String| key.starts_with('x') || key.contains("react");
+        column.filter(|_| !header.cells().map(column_key).any(is_like_reactance))
+    })
+}
+
+/// Finds the length, if the column `value_key` is per kilometer. Any other value is for the whole line.
+fn find_length(header: &Row, value_key: &str) -> Result<Option<usize>, TableError> {
+    if !REACTANCE_PER_KM.contains(&value_key) && !RESISTANCE_PER_KM.contains(&value_key) {
+        return Ok(None);
+    }
+    let expected = "a column `length_km` for the values per kilometer";
+    let length = header.find_column("the length", LENGTH)?;
+    length.map(Some).ok_or_else(|| TableError::unexpected(header.line, expected, "none"))
+}
+
+fn reject_pypsa_transformers(header: &Row) -> Result<(), TableError> {
+    match header.columns(PYPSA_TRANSFORMER).next() {
+        Some(column) if header.has_column(&["snom"]) => Err(TableError::Unsupported {
+            line: header.line,
+            column: header.cell(column).to_owned(),
+            reason: "the `x` of a PyPSA transformer is per unit of its own `s_nom`; replace `x` \
+                     with a column `reactance` on one base for all edges",
+        }),
+        _ => Ok(()),
+    }
+}
+
+/// Returns the column among `missing` of which `name` is a misspelling, or has a synonym as a word.
+fn intended_column(name: &str, missing: &[&'static str]) -> Option<&'static str> {
+    let words = name.split(|character: char| !character.is_ascii_alphabetic());
+    let has_synonym = |(column, synonyms): &(&str, &[&str])| {
+        missing.contains(column)
+            && words
+                .clone()
+                .any(|word| synonyms.iter().any(|synonym| synonym.eq_ignore_ascii_case(word)))
+    };
+    // `state` and `station` are near `status`, but are seldom meant as that.
+    let misspelled = closest(name, missing).filter(|column| *column != "status");
+    misspelled.or_else(|| Some(OPTIONAL_COLUMNS.into_iter().find(has_synonym)?.0))
+}

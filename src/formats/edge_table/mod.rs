@@ -1,0 +1,232 @@
+//! Reads a network, such as one of resistors, from a CSV table of edges.
+//!
+//! The unknowns are the node potentials. Each equation is Kirchhoff's current law: the current that
+//! leaves a node through its resistors equals the current injected into it.
+
+mod cells;
+mod columns;
+mod node_values;
+mod nodes;
+
+use std::path::Path;
+
+use cells::Cells;
+use columns::Columns;
+pub use node_values::InjectionTable;
+use nodes::Nodes;
+use weir_solver::{Edge, Id, Network, NetworkDefinition};
+
+use crate::table::{self, TableError, column_key};
+
+/// Maximum length of an unknown name for which a similar one is suggested.
+const MAX_COMPARED_BYTES: usize = 256;
+
+/// An error from building the network of an edge table.
+#[derive(Debug, thiserror::Error)]
+pub enum EdgeTableError {
+    /// A node to ground or to inject current into is not in the table.
+    #[error("cannot ground or inject into the unknown node `{name}`: expected a name from the `from` or `to` column of an edge in service{}", format_suggestion(.suggestion.as_deref()))]
+    UnknownNode {
+        /// The name as the caller gave it.
+        name: String,
+        /// The most similar node name in the table, if one is close.
+        suggestion: Option<String>,
+    },
+    /// Current is injected into a grounded node, which has no entry in `b`.
+    #[error(
+        "cannot inject current into node `{name}` because it is grounded; ground another node, or \
+         inject into another node"
+    )]
+    InjectionAtGround {
+        /// The name of the grounded node.
+        name: String,
+    },
+    /// The system would have no unknowns, because the table is empty or every node is grounded.
+    #[error(
+        "every node is grounded or the table is empty, so there are no unknowns; list at least one \
+         edge and leave at least one node ungrounded"
+    )]
+    AllGrounded,
+    /// The table was read, but the solver rejects the network that it defines.
+    #[error(transparent)]
+    InvalidNetwork(#[from] weir_solver::Error),
+}
+
+fn format_suggestion(suggestion: Option<&str>) -> String {
+    suggestion.map(|suggestion| format!("; did you mean `{suggestion}`?")).unwrap_or_default()
+}
+
+/// A network as its table lists it, without the edges that are out of service.
+#[derive(Debug, Clone, Default)]
+pub struct EdgeTable {
+    nodes: Nodes,
+    /// The names of the columns that are read, in quotes and separated by commas.
+    pub used_columns: String,
+    /// What may be a mistake, such as an ignored column or two similar node names.
+    pub warnings: Vec<String>,
+    /// The indices into `nodes` of the ends of each edge, and the edge without its ends.
+    edges: Vec<([u32; 2], Edge)>,
+}
+
+/// A node name and the current injected into that node, in amperes.
+pub type Injection = (String, f64);
+
+/// Parses an injection of the form `NODE=AMOUNT`.
+///
+/// # Errors
+/// Returns a description of the expected form.
+pub fn parse_injection(text: &str) -> Result<Injection, &'static str> {
+    let parsed = text.rsplit_once('=').and_then(|(node, current)| {
+        let current = current.trim().parse().ok().filter(|current: &f64| current.is_finite())?;
+        Some((node.trim().to_owned(), current))
+    });
+    parsed.ok_or("a single NODE=AMOUNT pair, such as battery=1")
+}
+
+/// Returns the extension of `path` in lowercase, before any `.gz`.
+pub fn extension(path: &Path) -> String {
+    let name = path.file_name().unwrap_or_default().to_string_lossy().to_lowercase();
+    let parts = name.strip_suffix(".gz").unwrap_or(&name).rsplit_once('.');
+    parts.map(|(_, extension)| extension.to_owned()).unwrap_or_default()
+}
+
+impl EdgeTable {
+    /// Reads the contents of a file, which must not be compressed. O(file).
+    ///
+    /// # Errors
+    /// Fails if a required column is missing, or a value is invalid or ambiguous. Only the first
+    /// error is reported.
+    pub fn read(file: &[u8]) -> Result<Self, TableError> {
+        let text = table::decode(file)?;
+        let table = columns::find_table(&text)?;
+        let header = &table.header;
+        let columns = Columns::find(header)?;
+        // The ratings of the grid tools are 0 by convention, whereas a `limit` of 0 may be meant.
+        let own_limit = columns.limit.filter(|&limit| column_key(header.cell(limit)) == "limit");
+
+        let mut nodes = Nodes::default();
+        let mut edges = vec![];
+        let mut row_count = 0;
+        let mut zero_limit_line = None;
+        table.read_rows(header.line + 1, &columns.numeric(), |row, mark| {
+            let cells = Cells { header, row, mark };
+            row_count += 1;
+            if let Some(&end) = columns.ends.iter().find(|&&end| row.cell(end).is_empty()) {
+                return Err(cells.invalid(end, "the names of two nodes"));
+            }
+            if cells.flag(columns.status)? == Some(false)
+                || cells.flag(columns.outage)? == Some(true)
+            {
+                return Ok(());
+            }
+            if cells.number(own_limit)? == Some(0.0) {
+                zero_limit_line.get_or_insert(row.line);
+            }
+            let ends = columns.ends.map(|end| nodes.add(row.cell(end), row.line));
+            edges.push((ends, cells.edge(&columns, row_count - 1)?));
+            Ok(())
+        })?;
+
+        let used = columns.used();
+        let used_columns = header.list_columns(|column| used.contains(&column)).unwrap_or_default();
+        let ignored = header.list_columns(|column| !used.contains(&column));
+        let mut warnings = nodes.check_lookalikes()?;
+        warnings.extend(ignored.map(|names| format!("ignored the columns {names}")));
+        warnings.extend(zero_limit_line.map(|line| {
+            format!(
+                "line {line}: a `limit` of 0 means none; to allow no flow, set `min` and `max` to 0"
+            )
+        }));
+        Ok(Self { nodes, used_columns, warnings, edges })
+    }
+
+    /// Returns the names of the nodes, in order of first appearance.
+    pub fn nodes(&self) -> &[String] {
+        &self.nodes.names
+    }
+
+    /// Builds the network, with the potentials of `grounds` fixed at 0. The other nodes are its
+    /// unknowns, in the order of `nodes`, and their names are its labels. An edge without a `name`
+    /// is named by its row, counted from 0. O(edges + injections).
+    ///
+    /// # Errors
+    /// Fails if a node name is unknown, current is injected into a grounded node, every node is
+    /// grounded, or the network is invalid, for example because two edges have the same name.
+    pub fn to_network(
+        &self,
+        grounds: &[String],
+        injections: &[Injection],
+    ) -> Result<Network, EdgeTableError> {
+        let mut is_grounded = vec![false; self.nodes().len()];
+        for name in grounds {
+            is_grounded[self.node_index(name)?] = true;
+        }
+
+        // The index of each node's unknown, or `None` if it is grounded.
+        let mut unknowns: Vec<Option<usize>> = Vec::with_capacity(self.nodes().len());
+        let mut labels = vec![];
+        for (node, is_grounded) in self.nodes().iter().zip(is_grounded) {
+            if is_grounded {
+                unknowns.push(None);
+            } else {
+                unknowns.push(Some(labels.len()));
+                labels.push(node.clone());
+            }
+        }
+        if labels.is_empty() {
+            return Err(EdgeTableError::AllGrounded);
+        }
+
+        let mut injection = vec![0.0; labels.len()];
+        for (name, current) in injections {
+            let Some(unknown) = unknowns[self.node_index(name)?] else {
+                return Err(EdgeTableError::InjectionAtGround { name: name.clone() });
+            };
+            injection[unknown] += current;
+        }
+
+        let edges = self.edges.iter().map(|(ends, edge)| {
+            let [from, to] = ends.map(|node| unknowns[node as usize].map(Id::Index));
+            Edge { from, to, ..edge.clone() }
+        });
+        let order = labels.len();
+        let labels = Some(labels);
+        let edges = Some(edges.collect());
+        Ok(Network::new(NetworkDefinition {
+            order,
+            labels,
+            edges,
+            b: injection,
+            ..Default::default()
+        })?)
+    }
+
+    /// Returns whether the conductances differ by a factor of more than 1e5, so that their sums
+    /// lose significant digits.
+    pub fn is_badly_scaled(&self) -> bool {
+        let conductances =
+            self.edges.iter().map(|(_, edge)| edge.weight.abs()).filter(|&value| value > 0.0);
+        let (smallest, largest) = conductances
+            .fold((f64::INFINITY, 0.0_f64), |(low, high), value| (low.min(value), high.max(value)));
+        largest > 1e5 * smallest
+    }
+
+    fn node_index(&self, name: &str) -> Result<usize, EdgeTableError> {
+        self.nodes.index(name).ok_or_else(|| EdgeTableError::UnknownNode {
+            name: name.to_owned(),
+            suggestion: self.closest_node(name),
+        })
+    }
+
+    fn closest_node(&self, name: &str) -> Option<String> {
+        // The edit distance takes quadratic time.
+        if name.len() > MAX_COMPARED_BYTES {
+            return None;
+        }
+        // A network with these labels finds the most similar one.
+        let order = self.nodes().len();
+        let labels = Some(self.nodes().to_vec());
+        let nodes = Network::new(NetworkDefinition { order, labels, ..Default::default() });
+        nodes.ok()?.unknown(&name.into()).err()?.closest
+    }
+}

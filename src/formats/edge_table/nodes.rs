@@ -1,0 +1,119 @@
+//! The nodes of an edge table, and which spellings name the same one.
+
+#![allow(clippy::disallowed_types, reason = "the maps are never iterated, and keep reading linear")]
+
+use std::collections::HashMap;
+
+use unicode_normalization::UnicodeNormalization;
+use unicode_security::skeleton;
+
+use crate::table::{TableError, quoted};
+
+/// Characters without width, which come along with text that is copied from a web page.
+const INVISIBLE: [char; 6] = ['\u{ad}', '\u{200b}', '\u{200e}', '\u{200f}', '\u{2060}', '\u{feff}'];
+
+/// Maximum number of pairs of similar names that are reported.
+const MAX_LOOKALIKES: usize = 5;
+
+/// The nodes in order of first appearance, each in its first spelling.
+#[derive(Debug, Clone, Default)]
+pub(super) struct Nodes {
+    pub names: Vec<String>,
+    /// The line in which each first appears.
+    lines: Vec<usize>,
+    /// The index for each [`identity`].
+    indices: HashMap<String, u32>,
+}
+
+impl Nodes {
+    /// Returns the index of a node, which is added if it is new.
+    pub(super) fn add(&mut self, name: &str, line: usize) -> u32 {
+        *self.indices.entry(identity(name)).or_insert_with(|| {
+            self.names.push(name.to_owned());
+            self.lines.push(line);
+            self.names.len() as u32 - 1
+        })
+    }
+
+    pub(super) fn index(&self, name: &str) -> Option<usize> {
+        self.indices.get(&identity(name)).map(|&index| index as usize)
+    }
+
+    /// Returns warnings about the first nodes that resemble an earlier one. O(nodes).
+    ///
+    /// # Errors
+    /// Fails for a pair such as `2` and `2.0`, which results if one column was saved as floats.
+    pub(super) fn check_lookalikes(&self) -> Result<Vec<String>, TableError> {
+        let mut first_indices = HashMap::with_capacity(self.names.len());
+        let mut warnings = vec![];
+        for (index, name) in self.names.iter().enumerate() {
+            let integer = name.strip_suffix(".0").filter(|digits| digits.parse::<i64>().is_ok());
+            if let Some(other) = integer.and_then(|digits| self.index(digits)) {
+                return Err(TableError::Ambiguous {
+                    line: self.lines[index.max(other)],
+                    readings: format!("{} can be one node or two", self.describe([other, index])),
+                    hint: "write each node in one way, for example as an integer",
+                });
+            }
+
+            let first = *first_indices.entry(appearance(name)).or_insert(index);
+            if first != index && warnings.len() < MAX_LOOKALIKES {
+                warnings.push(format!(
+                    "{} look alike, but are two nodes; if they are one, spell them the same",
+                    self.describe([first, index])
+                ));
+            }
+        }
+        Ok(warnings)
+    }
+
+    fn describe(&self, pair: [usize; 2]) -> String {
+        let describe =
+            |node: usize| format!("{} (line {})", quoted(&self.names[node]), self.lines[node]);
+        pair.map(describe).join(" and ")
+    }
+}
+
+/// Returns what all spellings of a node share: its composed form, with single spaces.
+fn identity(name: &str) -> String {
+    if name.bytes().all(|byte| byte.is_ascii_graphic()) {
+        return name.to_owned();
+    }
+    let visible: String = name.chars().filter(|c| !INVISIBLE.contains(c)).nfc().collect();
+    let mut identity = String::with_capacity(visible.len());
+    for word in visible.split_whitespace() {
+        if !identity.is_empty() {
+            identity.push(' ');
+        }
+        identity.push_str(word);
+    }
+    identity
+}
+
+/// Returns what similar names share. It ignores letter case, spaces, quotes, a comment mark, the
+/// script of a letter, and the zeros around a number.
+fn appearance(name: &str) -> String {
+    let mut letters = String::with_capacity(name.len());
+    for letter in identity(name).trim_start_matches(['#', '%']).trim_matches(['\'', '"']).chars() {
+        match letter {
+            ' ' => {}
+            // The skeleton of ASCII would confuse `l1` with `11`.
+            _ if letter.is_ascii() => letters.push(letter),
+            _ => {
+                let plain = String::from_iter([letter].into_iter().nfkc().take(2));
+                if plain.is_ascii() {
+                    letters.push_str(&plain);
+                } else {
+                    letters.extend(skeleton(&String::from_iter(letter.to_lowercase())).take(3));
+                }
+            }
+        }
+    }
+    letters.make_ascii_lowercase();
+
+    let (whole, fraction) = letters.split_once(['.', ',']).unwrap_or((&letters, ""));
+    if whole.bytes().chain(fraction.bytes()).all(|byte| byte.is_ascii_digit()) {
+        return format!("{}.{}", whole.trim_start_matches('0'), fraction.trim_end_matches('0'));
+    }
+    letters
+}

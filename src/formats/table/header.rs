@@ -1,0 +1,70 @@
+//! Finds columns by their names, whatever their letter case and punctuation.
+
+use super::{Row, TableError, quoted};
+
+/// The units in a name such as `X (p.u.)` that do not change the meaning of the column.
+const PLAIN_UNITS: [&str; 12] =
+    ["pu", "ohm", "ohms", "ω", "s", "siemens", "a", "w", "mw", "mva", "deg", "degrees"];
+
+/// Maximum number of columns that a message lists.
+const MAX_LISTED_COLUMNS: usize = 16;
+
+/// Returns the lowercase letters and digits of a name, without a plain unit: `frombus` for
+/// `From Bus`, `x` for `X [ohm]`, and `xohmkm` for `X [ohm/km]`.
+pub(crate) fn column_key(name: &str) -> String {
+    let key = |text: &str| text.to_lowercase().replace(|c: char| !c.is_alphanumeric(), "");
+    match name.split_once(['(', '[']) {
+        Some((quantity, unit)) if PLAIN_UNITS.contains(&&*key(unit)) => key(quantity),
+        // A leading `%` is the comment mark of a MATPOWER header.
+        _ if name.trim_start_matches('%').contains('%') => key(name) + "percent",
+        _ => key(name),
+    }
+}
+
+/// The methods of a row that is a header.
+impl Row {
+    /// Iterates over the columns whose [key](column_key) is among `keys`.
+    pub(crate) fn columns(&self, keys: &[&str]) -> impl Iterator<Item = usize> {
+        (0..self.width()).filter(move |&column| keys.contains(&&*column_key(self.cell(column))))
+    }
+
+    pub(crate) fn has_column(&self, keys: &[&str]) -> bool {
+        self.columns(keys).next().is_some()
+    }
+
+    /// Finds the column for one `meaning`. The first list of keys that has a match decides.
+    ///
+    /// # Errors
+    /// Fails if that list matches two columns.
+    pub(crate) fn find_column(
+        &self,
+        meaning: &str,
+        ranked_keys: &[&[&str]],
+    ) -> Result<Option<usize>, TableError> {
+        let Some(keys) = ranked_keys.iter().find(|keys| self.has_column(keys)) else {
+            return Ok(None);
+        };
+        let mut columns = self.columns(keys);
+        match (columns.next(), columns.next()) {
+            (Some(first), Some(second)) => Err(TableError::Ambiguous {
+                line: self.line,
+                readings: format!(
+                    "the columns {} and {} can both be {meaning}",
+                    quoted(self.cell(first)),
+                    quoted(self.cell(second))
+                ),
+                hint: "remove or rename one of them",
+            }),
+            (column, _) => Ok(column),
+        }
+    }
+
+    /// Lists the names of the first columns that `is_listed` selects, or returns `None` if there
+    /// are none.
+    pub(crate) fn list_columns(&self, is_listed: impl Fn(usize) -> bool) -> Option<String> {
+        let names = (0..self.width()).filter(|&column| is_listed(column));
+        let names = names.map(|column| self.cell(column)).filter(|name| !name.is_empty());
+        let names = Vec::from_iter(names.take(MAX_LISTED_COLUMNS).map(quoted));
+        (!names.is_empty()).then(|| names.join(", "))
+    }
+}
