@@ -80,7 +80,7 @@ pub(crate) fn load_or_create_validator(path: &Path) -> Result<ValidatorInfo, Str
 
 /// Reads a signing key stored in hexadecimal.
 pub(crate) fn read_key(path: &Path) -> Result<SigningKey, String> {
-    let secret = fs::read_to_string(path).map_err(io_error_at(path))?.trim().parse();
+    let secret = weir_formats::text::read_file(path).map_err(io_error_at(path))?.trim().parse();
     let Hex(secret) = secret.map_err(|error| {
         with_path(path)(format!("{error}; generate a signing key with `weir keygen`"))
     })?;

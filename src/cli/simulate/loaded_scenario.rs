@@ -1,6 +1,5 @@
 //! A scenario file together with the seeded bug, if any, that the command line enables.
 
-use std::fs;
 use std::path::{Path, PathBuf};
 
 use weir_protocol::parse::spelling::closest;
@@ -22,7 +21,7 @@ pub(crate) struct LoadedScenario {
 
 impl LoadedScenario {
     pub(crate) fn read(path: &Path, bug: Option<SeededBug>) -> Result<Self, String> {
-        let text = fs::read_to_string(path).map_err(|error| {
+        let text = weir_formats::text::read_file(path).map_err(|error| {
             format!("{}: {error}; pass a readable scenario file (YAML)", path.display())
         })?;
         Self::parse(path, text, bug)

@@ -35,7 +35,7 @@ pub(crate) fn manifests(workflow: &Workflow, directory: &Path) -> Result<Vec<Val
         let is_new = !access.exists();
         api_key(&access, "admin", is_new)?;
         let metrics = api_key(&access, "metrics", is_new)?;
-        let text = fs::read_to_string(&access).map_err(io_error_at(&access))?;
+        let text = weir_formats::text::read_file(&access).map_err(io_error_at(&access))?;
         secrets.push(secret("-access", json!({"access.yaml": text})));
         secrets.push(secret("-metrics", json!({"key": metrics})));
     }
@@ -49,7 +49,8 @@ pub(crate) fn manifests(workflow: &Workflow, directory: &Path) -> Result<Vec<Val
 /// it. Only a new key, or a file that `is_new`, gets an entry: any other may have been revoked.
 fn api_key(access: &Path, name: &str, is_new: bool) -> Result<String, String> {
     let path = access.with_file_name(format!("{name}.key"));
-    let text = if access.exists() { fs::read_to_string(access) } else { Ok(String::new()) };
+    let text =
+        if access.exists() { weir_formats::text::read_file(access) } else { Ok(String::new()) };
     let settings = AccessSettings::from_yaml(&text.map_err(io_error_at(access))?);
     let keys = settings.map_err(with_path(access))?.keys;
     let had_key = path.exists();
@@ -97,7 +98,7 @@ fn validator_files(workflow: &Workflow, directory: &Path) -> Result<Value, Strin
     files.push("validators.json".to_owned());
     let read = |file: String| {
         let path = directory.join(&file);
-        Ok((file, fs::read_to_string(&path).map_err(io_error_at(&path))?))
+        Ok((file, weir_formats::text::read_file(&path).map_err(io_error_at(&path))?))
     };
     files.into_iter().map(read).collect()
 }
@@ -111,7 +112,7 @@ fn read_or_generate(path: &Path) -> Result<String, String> {
         file.and_then(|mut file| writeln!(file, "{}", generate_key()))
             .map_err(io_error_at(path))?;
     }
-    let line = fs::read_to_string(path).map_err(io_error_at(path))?.trim().to_owned();
+    let line = weir_formats::text::read_file(path).map_err(io_error_at(path))?.trim().to_owned();
     // The password becomes part of a URL.
     let is_allowed = |c: char| c.is_ascii_alphanumeric() || "_-".contains(c);
     if !line.is_empty() && line.chars().all(is_allowed) {

@@ -71,15 +71,16 @@ impl Workflow {
     /// # Errors
     /// Returns a message with one line, `FILE:LINE: FIELD: REASON`, for each error.
     pub(crate) fn read(path: &Path, serve: &Command) -> Result<Self, String> {
-        let mut text = String::new();
+        let mut bytes = vec![];
         let read =
-            File::open(path).and_then(|file| file.take(MAX_FILE_BYTES).read_to_string(&mut text));
+            File::open(path).and_then(|file| file.take(MAX_FILE_BYTES).read_to_end(&mut bytes));
         let file = path.display();
         let length = read.map_err(|error| format!("cannot read {file}: {error}"))?;
         if length as u64 == MAX_FILE_BYTES {
             return Err(format!("{file} is too large for a workflow; expected less than 64 KiB"));
         }
 
+        let text = weir_formats::text::decode(&bytes).into_owned();
         let locate = |LineError { line, message }| format!("{file}:{line}: {message}");
         let document = Document::parse(&text).map_err(locate)?;
         let workflow = Self { path: path.to_owned(), text, ..Self::default() };

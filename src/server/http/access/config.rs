@@ -53,7 +53,7 @@ impl KeySource {
         if !std::fs::metadata(file)?.is_file() {
             return Err(std::io::Error::other("not a regular file"));
         }
-        let text = std::fs::read_to_string(file)?;
+        let text = weir_formats::text::read_file(file)?;
         if text.trim().is_empty() {
             // The file is briefly empty while another one is copied over it.
             Err(std::io::Error::other("the file is empty"))

@@ -188,8 +188,9 @@ fn read_pem<T>(
     if fs::metadata(file).is_ok_and(|found| !found.is_file()) {
         return Err(unreadable("not a regular file".to_owned()));
     }
-    let text = fs::read(file).map_err(|error| unreadable(error.to_string()))?;
-    parse(&text).map_err(|error| match error {
+    let text =
+        weir_formats::text::read_file(file).map_err(|error| unreadable(error.to_string()))?;
+    parse(text.as_bytes()).map_err(|error| match error {
         pem::Error::NoItemsFound => unreadable("none found".to_owned()),
         error => unreadable(error.to_string()),
     })
