@@ -1,5 +1,7 @@
 //! `weir key`: generates an API key and its entry for the access file.
 
+mod insertion;
+
 use std::fs;
 use std::io::{self, Write};
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt, chown};
@@ -9,7 +11,9 @@ use std::process::ExitCode;
 use base64::Engine;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD;
 use clap::Args;
+use insertion::insert_entry;
 use rand::RngExt;
+use weir_formats::text;
 use weir_policy::access::Permission;
 use weir_policy::ids::NodeId;
 use weir_protocol::access_file::{
@@ -90,6 +94,10 @@ enum AddKeyError {
     File(#[from] io::Error),
     #[error("the file would be invalid with the new entry: {0}")]
     Content(#[from] AccessFileError),
+    #[error("invalid YAML: {0}")]
+    Syntax(#[from] serde_saphyr::granit_parser::ScanError),
+    #[error("the new entry would replace others, which come from an alias or a merge key")]
+    Indirect,
 }
 
 /// Generates and prints an API key. Exits with code 2 if it cannot be added to the access file.
@@ -117,7 +125,7 @@ pub(crate) fn run(arguments: &KeyArguments) -> ExitCode {
             );
         }
         None => errln!(
-            "Add this entry to access.yaml, under `keys:`\n  {line}\nSave the key now, because it \
+            "Add this entry to access.yaml, under `keys:`\n  - {line}\nSave the key now, because it \
              is shown only once:"
         ),
     }
@@ -154,15 +162,15 @@ pub(crate) fn add_key(file: &Path, key: &str, name: &str, permissions: &str) -> 
     added.map_err(|error| format!("{}: {error}", file.display()))
 }
 
-/// Returns the line for `key` in an access file.
+/// Returns the entry for `key` in an access file.
 fn entry(key: &str, name: &str, tenant: &str, permissions: &str, limits: &str) -> String {
     let hash = KeyHash::from_key(key);
     format!(
-        "- {{name: \"{name}\", tenant: \"{tenant}\", permissions: [{permissions}], hash: \"{hash}\"{limits}}}"
+        "{{name: \"{name}\", tenant: \"{tenant}\", permissions: [{permissions}], hash: \"{hash}\"{limits}}}"
     )
 }
 
-/// Atomically adds `line` to the `keys:` list of an access file.
+/// Atomically adds `line` to the `keys:` list of an access file, which is saved as UTF-8.
 fn add_line(file: &Path, line: &str) -> Result<(), AddKeyError> {
     // Resolve symbolic links, so that the rename replaces the target and not the link.
     let file = &fs::canonicalize(file).unwrap_or_else(|_| file.to_owned());
@@ -171,12 +179,15 @@ fn add_line(file: &Path, line: &str) -> Result<(), AddKeyError> {
     let dir = fs::File::open(dir.unwrap_or(Path::new(".")))?;
     dir.lock()?;
 
-    let before = match fs::read_to_string(file) {
+    let before = match text::read_file(file) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => String::new(),
         read => read?,
     };
-    let text = insert_line(&before, line);
-    AccessSettings::from_yaml(&text)?;
+    let text = insert_entry(&before, line)?;
+    let key_count = AccessSettings::from_yaml(&text)?.keys.len();
+    if AccessSettings::from_yaml(&before).is_ok_and(|before| before.keys.len() + 1 != key_count) {
+        return Err(AddKeyError::Indirect);
+    }
 
     let temp_path = file.with_extension("new");
     let mut temp_file = fs::OpenOptions::new()
@@ -196,57 +207,63 @@ fn add_line(file: &Path, line: &str) -> Result<(), AddKeyError> {
     Ok(fs::rename(&temp_path, file)?)
 }
 
-/// Returns `text` with `line` appended to the `keys:` list, indented like the existing items.
-fn insert_line(text: &str, line: &str) -> String {
-    let mut lines: Vec<&str> = text.lines().collect();
-    let header = lines.iter().position(|line| line.trim_end() == "keys:");
-    let header = header.unwrap_or_else(|| {
-        lines.push("keys:");
-        lines.len() - 1
-    });
-
-    // The list extends to the next top-level key.
-    let rest = &lines[header + 1..];
-    let ends_list = |line: &&str| !line.is_empty() && !line.starts_with([' ', '-', '#']);
-    let list = &rest[..rest.iter().position(ends_list).unwrap_or(rest.len())];
-
-    let first_item = list.iter().find(|line| line.trim_start().starts_with("- "));
-    let indent = first_item.map_or(2, |item| item.len() - item.trim_start().len());
-    // Blank lines and unindented comments at its end stay after the new item.
-    let is_content = |line: &&str| line.starts_with([' ', '-']) && !line.trim().is_empty();
-    let content_length = list.iter().rposition(is_content).map_or(0, |last| last + 1);
-
-    let line = format!("{}{line}", " ".repeat(indent));
-    lines.insert(header + 1 + content_length, &line);
-    lines.join("\n") + "\n"
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
     fn line(name: &str) -> String {
-        format!("- {{name: {name}, permissions: [read], hash: \"{}\"}}", KeyHash::from_key(name))
+        format!("{{name: {name}, permissions: [read], hash: \"{}\"}}", KeyHash::from_key(name))
     }
 
     #[test]
-    fn key_is_added_to_handwritten_yaml() {
-        let handwritten =
-            format!("limits:\n  user: {{streams: 3}}\n\n# Ours\nkeys:\n# meters\n{}\n", line("a"));
-        let indented = handwritten.replace("\n- ", "\n      - ");
-        let first = format!("keys:\n{}\n\nlimits: {{}}\n", line("a"));
-        for text in ["", "limits: {}", "keys:", &handwritten, &indented, &first] {
-            let one = insert_line(text, &line("b"));
-            let before = AccessSettings::from_yaml(text);
-            let two = insert_line(&one, &line("c"));
-            let settings =
-                AccessSettings::from_yaml(&two).unwrap_or_else(|error| panic!("{error}: {two}"));
-            assert_eq!(
-                settings.keys.len(),
-                before.map_or(0, |before| before.keys.len()) + 2,
-                "{two}"
-            );
+    fn key_is_added_to_any_valid_file_without_changing_the_rest() {
+        let dir = tempfile::tempdir().unwrap();
+        let file = dir.path().join("access.yaml");
+        let hash = KeyHash::from_key("a");
+        for form in [
+            "",
+            "# Süd",
+            "---\n",
+            "limits: {}",
+            "limits:\n  user:\n    streams: 3\n...\n",
+            "keys:",
+            "keys: # Süd\nlimits: {}\n",
+            "keys: []",
+            "keys: [ # none\n  ]\n",
+            "keys: [@] # one\n",
+            "keys: [\n  @, # one\n  ]\n",
+            "keys:  # Süd\r\n  - @ # one\r\n\r\n# end\r\n",
+            "limits:\n  user: {streams: 3}\n\n# Ours\nkeys:\n# meters\n- @\n",
+            "keys:\n- @\n\nlimits: {}\n",
+            "---\n  'keys' :\n      - @\n  limits: {}\n...\n",
+            "keys:\n-\n  name: a\n  permissions:\n  - read\n  hash: 'HASH' # one\nquotas:\n",
+            "{}",
+            "{keys: }",
+            "{\"limits\": {}, \"keys\": [@]}",
+        ] {
+            let before = form.replace('@', &line("a")).replace("HASH", &hash.to_string());
+            let utf16 = format!("\u{feff}{before}");
+            let utf16 = Vec::from_iter(utf16.encode_utf16().flat_map(u16::to_le_bytes));
+            for bytes in [before.as_bytes(), &utf16] {
+                fs::write(&file, bytes).unwrap();
+                for name in ["b", "c"] {
+                    add_line(&file, &line(name))
+                        .unwrap_or_else(|error| panic!("{form:?}: {error}"));
+                }
+
+                let after = fs::read_to_string(&file).unwrap();
+                let keys = AccessSettings::from_yaml(&after).unwrap().keys;
+                assert_eq!(keys.len(), 2 + usize::from(form != before), "{after}");
+                let mut remaining = after.chars();
+                assert!(before.chars().all(|old| remaining.any(|new| new == old)), "{after}");
+            }
         }
+    }
+
+    #[test]
+    fn null_is_replaced_by_a_list() {
+        let text = insert_entry("keys: ~ # none\n", "{}").unwrap();
+        assert_eq!(text, "keys:  # none\n  - {}\n");
     }
 
     #[test]
@@ -257,7 +274,8 @@ mod tests {
         let before = fs::read_to_string(&file).unwrap();
         assert!(matches!(add_line(&file, &line("a")), Err(AddKeyError::Content(_))));
         assert_eq!(fs::read_to_string(&file).unwrap(), before);
-        fs::write(&file, "keys: []").unwrap();
-        assert!(matches!(add_line(&file, &line("a")), Err(AddKeyError::Content(_))));
+        fs::write(&file, "keys: [").unwrap();
+        assert!(matches!(add_line(&file, &line("a")), Err(AddKeyError::Syntax(_))));
+        assert_eq!(fs::read_to_string(&file).unwrap(), "keys: [");
     }
 }
