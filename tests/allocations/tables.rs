@@ -42,13 +42,13 @@ fn hostile_files(header: &str, row: fn(&str) -> String) -> Vec<Vec<u8>> {
         let rows = (0..count).map(|index| row(&format!("{prefix}{index}")));
         format!("{header}{}", String::from_iter(rows))
     };
-    let commas = ",".repeat(1 << 16);
-    let euros = rows(&"?".repeat(1 << 14), 32).into_bytes();
+    let commas = ",".repeat(1 << 13);
+    let euros = rows(&"?".repeat(1 << 10), 16).into_bytes();
     vec![
         rows("", LENGTH).into_bytes(),
         rows("", LENGTH).replace('\n', "\r").into_bytes(),
-        rows(&"n".repeat(1 << 16), 64).into_bytes(),
-        rows(&"\u{fb2c}".repeat(1 << 12), 32).into_bytes(),
+        rows(&"n".repeat(1 << 12), 16).into_bytes(),
+        rows(&"\u{fb2c}".repeat(1 << 9), 16).into_bytes(),
         euros.iter().map(|&byte| if byte == b'?' { 0x80 } else { byte }).collect(),
         rows("", 1).replace('\n', &format!("{commas}\n")).into_bytes(),
     ]

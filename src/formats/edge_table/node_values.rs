@@ -52,8 +52,10 @@ impl EdgeTable {
 
         let mut injections = vec![];
         let mut at_ground = None;
+        let mut has_rows = false;
         table.read_rows(columns.first_line, &numeric, |row, mark| {
             let cells = Cells { header, row, mark };
+            has_rows = true;
             let amount = match (cells.number(columns.injection)?, cells.number(columns.load)?) {
                 (None, None) => return Err(cells.invalid(numeric[0], "a finite number")),
                 (injection, load) => injection.unwrap_or_default() - load.unwrap_or_default(),
@@ -69,6 +71,10 @@ impl EdgeTable {
             }
             Ok(())
         })?;
+
+        if !has_rows {
+            return Err(TableError::unexpected(header.line, "rows below the header", "none"));
+        }
 
         let is_ignored = |column| {
             column != columns.node && Some(column) != columns.status && !numeric.contains(&column)

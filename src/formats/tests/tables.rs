@@ -255,6 +255,7 @@ fn injections_are_read_with_their_signs() {
     for (text, line, cause) in [
         ("bus,p_mw\nb,1\n", 1, "`load`"),
         ("node,load\nb,1\nc,1\n", 3, "`c`"),
+        ("node,load\n", 1, "rows below"),
         ("node,load\nb,\n", 2, "empty"),
     ] {
         assert_refused(read(text).err(), text, line, cause);
@@ -296,6 +297,8 @@ fn vector_is_read_from_any_layout() {
         ("1,500\n2\n", 1, "1.500 or 1500"),
         ("i,b\n0,1.5\n2,2\n", 3, "each index once"),
         ("i,b\n0,1.5\n1,\n", 3, "every row"),
+        ("i,b\n0,\n1,\n", 2, "an empty cell"),
+        ("i,b,note\n0,1,a\n1,2,b\n", 1, "a column of numbers"),
         ("nan\n1\n2\n", 1, "a finite number"),
         ("1;2\n3;4\n", 2, "each index once"),
     ] {

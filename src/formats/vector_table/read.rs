@@ -74,6 +74,7 @@ impl<'t> Layout<'t> {
     fn find(text: &'t str, delimiter: u8) -> Result<Self, TableError> {
         let mut layout = Self { text, delimiter, first_line: 1, width: 0, header_width: None };
         let mut rows = Rows::new(text, delimiter);
+        let mut header_end = None;
         while let Some(row) = rows.next_row()? {
             if row.has_comment_mark() {
                 continue;
@@ -82,9 +83,15 @@ impl<'t> Layout<'t> {
             let is_header = layout.header_width.is_none() && row.cells().eq(["", "0"]);
             let is_title = delimiter == b' ' && !row.filled().all(is_value);
             if row.filled().last().is_some_and(is_value) && !is_header && !is_title {
+                // If the values are missing, the indices must not take their place.
+                if delimiter != b' ' && row.width() > 1 && last_filled(row) < header_end {
+                    let expected = "a number in the last column of the header";
+                    return Err(TableError::unexpected(row.line, expected, "an empty cell"));
+                }
                 return Ok(Self { first_line: row.line, width: row.filled().count(), ..layout });
             }
             layout.header_width = Some(row.width());
+            header_end = last_filled(row);
         }
         Ok(layout)
     }
@@ -103,6 +110,10 @@ impl<'t> Layout<'t> {
     }
 
     fn read(&self, order: usize) -> Result<Vec<f64>, TableError> {
+        if self.width == 0 {
+            let expected = "a column of numbers, alone or after one column of indices or names";
+            return Err(TableError::unexpected(1, expected, "no row that ends with a number"));
+        }
         let has_labels = self.width == 2 && (order != 2 || self.has_second_row()?);
         let label_count = usize::from(has_labels);
         let mut evidence = MarkEvidence::default();
@@ -134,9 +145,7 @@ impl<'t> Layout<'t> {
         let width = row.filled().count();
         let is_first = row.line == self.first_line;
         let is_below_one_name = self.delimiter == b',' && self.header_width == Some(1);
-        if self.width > 0
-            && (width != self.width || (width > 2 && !is_first) || (width > 1 && is_below_one_name))
-        {
+        if width != self.width || (width > 2 && !is_first) || (width > 1 && is_below_one_name) {
             let expected = "one number in every row, or an index and a number in every row";
             return Err(TableError::unexpected(
                 row.line,
@@ -204,6 +213,10 @@ impl<'t> Layout<'t> {
             sorted.into_iter().flatten().copied().collect()
         })
     }
+}
+
+fn last_filled(row: &Row) -> Option<usize> {
+    (0..row.width()).rfind(|&column| !row.cell(column).is_empty())
 }
 
 fn parse_fortran(cell: &str) -> Option<f64> {
