@@ -1,9 +1,12 @@
 //! What a container engine sees of a server: `weir health`, the probes, and its startup errors.
 
+use std::io::Write;
+use std::net::TcpStream;
+
 use serde_json::json;
 
 use crate::support::deploy::{health, weir};
-use crate::support::http::client::request;
+use crate::support::http::client::{Response, request};
 use crate::support::http::process::Process;
 use crate::support::http::systems::poisson;
 use crate::support::http::tls::Certificate;
@@ -19,6 +22,20 @@ fn health_command_needs_no_key_and_follows_tls() {
     assert_eq!(health(server.address, &[]).0, 1);
     server.kill();
     assert_eq!(health(server.address, &tls).0, 1);
+}
+
+#[test]
+fn probes_and_scrapes_by_ip_address_pass_an_allowlist() {
+    let server = Process::start(&["--allow-host", "weir.example"]);
+    let status = |path: &str, host: &str| {
+        let mut socket = TcpStream::connect(server.address).unwrap();
+        write!(socket, "GET {path} HTTP/1.1\r\nhost: {host}\r\n\r\n").unwrap();
+        Response::read_from(&format!("GET {path}"), socket).status
+    };
+    for path in ["/health", "/livez", "/metrics"] {
+        assert_eq!(status(path, "192.0.2.7:3000"), 200, "{path}");
+        assert_eq!(status(path, "other.example"), 421, "{path}");
+    }
 }
 
 #[test]

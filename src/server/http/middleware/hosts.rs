@@ -3,8 +3,11 @@
 //! If an attacker points a domain at 127.0.0.1, a local browser treats the attacker's page and this
 //! server as the same origin. Only the requested host name reveals the attack. A server bound to
 //! loopback therefore accepts only loopback names and the names that the operator allows.
+//!
+//! The attack needs a name. So a server with an allowlist also accepts IP addresses, which is how
+//! the kubelet, load balancers and Prometheus address it.
 
-use std::net::{IpAddr, Ipv6Addr};
+use std::net::IpAddr;
 
 use actix_web::body::{EitherBody, MessageBody};
 use actix_web::dev::{ServiceRequest, ServiceResponse};
@@ -43,20 +46,31 @@ impl AllowedHosts {
         let Ok(authority) = authority.parse::<Authority>() else { return false };
         let host = authority.host();
         let host = host.strip_suffix('.').unwrap_or(host);
-        is_loopback_host(host) || self.allowlist.iter().any(|name| name.eq_ignore_ascii_case(host))
+        if self.allowlist.iter().any(|name| name.eq_ignore_ascii_case(host)) {
+            return true;
+        }
+        match parse_address(host) {
+            Some(address) if address.is_loopback() => true,
+            // Some browsers let any page reach localhost as 0.0.0.0.
+            Some(address) => !self.allowlist.is_empty() && !address.is_unspecified(),
+            None => is_loopback_name(host),
+        }
     }
 }
 
-/// Returns whether `host` is `localhost`, a subdomain of it, in `127.0.0.0/8`, or `[::1]`. These
-/// never refer to another machine (RFC 6761).
-fn is_loopback_host(host: &str) -> bool {
-    let host = host.to_ascii_lowercase();
-    if let Some(inner) = host.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')) {
-        return inner.parse().is_ok_and(|address: Ipv6Addr| address.to_canonical().is_loopback());
+/// Returns the IP address that `host` spells, such as `127.0.0.1` or `[::1]`.
+fn parse_address(host: &str) -> Option<IpAddr> {
+    match host.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')) {
+        Some(inner) => Some(IpAddr::V6(inner.parse().ok()?).to_canonical()),
+        None => host.parse().ok().map(IpAddr::V4),
     }
-    host == "localhost"
-        || host.ends_with(".localhost")
-        || host.parse().is_ok_and(|address: std::net::Ipv4Addr| address.is_loopback())
+}
+
+/// Returns whether `host` is `localhost` or a subdomain of it. These never refer to another machine
+/// (RFC 6761).
+fn is_loopback_name(host: &str) -> bool {
+    let host = host.to_ascii_lowercase();
+    host == "localhost" || host.ends_with(".localhost")
 }
 
 /// Middleware that rejects requests for a host name that is not allowed. Requests without a host
@@ -88,7 +102,7 @@ pub(crate) async fn reject_unknown_hosts<B: MessageBody + 'static>(
 
 #[cfg(test)]
 mod tests {
-    use std::net::Ipv4Addr;
+    use std::net::{Ipv4Addr, Ipv6Addr};
 
     use super::*;
 
@@ -136,6 +150,23 @@ mod tests {
             Ipv4Addr::LOCALHOST.into(),
             &["Weir.example"],
             &[("weir.example:443", true), ("localhost", true), ("a.weir.example", false)],
+        );
+    }
+
+    #[test]
+    fn allowlist_admits_addresses_but_no_names_that_resemble_them() {
+        check(
+            Ipv4Addr::UNSPECIFIED.into(),
+            &["weir.example"],
+            &[
+                ("192.0.2.7:3000", true),
+                ("[2001:db8::7]:3000", true),
+                ("192.0.2.7.evil.example", false),
+                ("192.0.2.7@evil.example", false),
+                ("0.0.0.0:3000", false),
+                ("[::]", false),
+                ("[::ffff:0.0.0.0]", false),
+            ],
         );
     }
 
