@@ -9,7 +9,7 @@ use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::json;
 use weir_policy::access::Permission;
-use weir_policy::ids::{FrameSequence, SessionId, SessionName, SystemVersion};
+use weir_policy::ids::{FrameSequence, SessionName, SystemVersion};
 use weir_protocol::parse::Findings;
 use weir_protocol::parse::decoded_bytes;
 use weir_protocol::problem::{Problem, ProblemKind};
@@ -40,6 +40,9 @@ struct SubscribeParams {
     version: VersionParams,
     /// The sequence number of the first frame to send.
     from_sequence: Option<u64>,
+    /// Like the header `Last-Event-ID`, which takes precedence. Polyfills of `EventSource` send it.
+    #[serde(rename = "lastEventId")]
+    last_event_id: Option<String>,
     /// The part of `x` to send: `all` (the default), comma-separated indices or labels, the
     /// `largest` changes of each frame, or only `progress`.
     #[schemars(length(min = 1))]
@@ -122,9 +125,8 @@ async fn subscribe(
 ) -> Result<HttpResponse, HttpProblem> {
     let format = stream_format(&request, access.defaults.stream_format)?;
     let name = parse_session_name(&path)?;
-    let is_sse_reconnect =
-        format == StreamFormat::Sse && request.headers().contains_key("last-event-id");
     let options = parse_options(&request)?;
+    let is_sse_reconnect = format == StreamFormat::Sse && options.last_event_id.is_some();
     match open_stream(request, name, format, options, access).await {
         Err(HttpProblem(ref problem)) if is_sse_reconnect && is_temporary_outage(problem) => {
             Ok(empty_event_stream())
@@ -191,8 +193,10 @@ async fn open_stream(
     let access = access.at_least(options.at_least);
     let session = access.authorize_session(name).await?;
 
-    // A browser reconnects with its original URL, so the header takes precedence.
-    let from = last_event_id(&request, session).map(FrameSequence::next).or(options.from);
+    // A browser reconnects with its original URL, so the event ID takes precedence.
+    let last_event_id = options.last_event_id.as_deref();
+    let last_received = last_event_id.and_then(|id| sse::parse_last_event_id(id, session));
+    let from = last_received.map(FrameSequence::next).or(options.from);
     if let Some(from) = from {
         let status = access.node.status(session).await?;
         if status.state == SessionState::Ended && from > status.sequence {
@@ -218,19 +222,27 @@ async fn open_stream(
 struct SubscribeOptions {
     at_least: Option<SystemVersion>,
     from: Option<FrameSequence>,
+    last_event_id: Option<String>,
     follow: Follow,
     watch: Option<Watch>,
     flush_interval: Option<Duration>,
 }
 
 fn parse_options(request: &HttpRequest) -> Result<SubscribeOptions, Problem> {
-    query(request).read(|params: SubscribeParams, findings| {
+    let header = request.headers().get("last-event-id").and_then(|value| value.to_str().ok());
+    let mut query = query(request);
+    // Some clients add this parameter to bypass caches.
+    query.split_off(&["_"]);
+
+    query.read(|params: SubscribeParams, findings| {
         let follow = params.follow.map(FollowField::Text);
         let follow = follow.and_then(|follow| follow.validate("/follow", findings));
         let outputs = params.outputs.map(|text| watched_outputs(text, findings));
+        let last_event_id = header.map(str::to_owned).or(params.last_event_id);
         Some(SubscribeOptions {
             at_least: params.version.at_least,
             from: params.from_sequence.map(FrameSequence),
+            last_event_id: last_event_id.filter(|id| !id.is_empty()),
             follow: Follow::from_options(follow, params.include_solution.unwrap_or(true)),
             watch: Watch::new(outputs, params.dead_band, findings),
             flush_interval: params.flush_interval_ms.map(Duration::from),
@@ -247,9 +259,4 @@ fn watched_outputs(text: String, findings: &mut Findings) -> WatchedField {
         findings.reject("/outputs", format!("at most {MAX_WATCHED_OUTPUTS} outputs"), "more");
     }
     WatchedField::Listed(names)
-}
-
-/// Returns the sequence number in `Last-Event-ID`, if the header refers to `session`.
-fn last_event_id(request: &HttpRequest, session: SessionId) -> Option<FrameSequence> {
-    sse::parse_last_event_id(request.headers().get("last-event-id")?.to_str().ok()?, session)
 }

@@ -183,6 +183,13 @@ fn resumed_stream_sends_only_missed_frames() {
     assert_eq!(resume(&format!("{session}:{}", last + 1)).status, 204);
     let missed: Vec<Value> = resume(&format!("{session}:{}", last - 1)).frames().collect();
     assert_eq!(missed, std::slice::from_ref(end));
+
+    // A polyfill sends the ID in the URL, perhaps with a cache buster. The header is more recent.
+    let in_url = format!("GET {path}?lastEventId={session}%3A{}&_=17", last - 1);
+    assert_eq!(Vec::from_iter(request(server.address, &in_url, &[], b"").frames()), missed);
+    let header = format!("{session}:{last}");
+    assert_eq!(request(server.address, &in_url, &[("last-event-id", &header)], b"").status, 204);
+
     // An event ID that this session did not issue is ignored.
     let other_session = "01234567-89ab-4def-8123-456789abcdef";
     for id in [format!("{other_session}:{last}"), last.to_string(), format!("{session}:x")] {
