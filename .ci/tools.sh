@@ -131,7 +131,7 @@ setup_default() {
   # One list, so that the user is asked once.
   need_packages gcc:cc shellcheck "chromium:${CHROMIUM:-chromium}" curl openssl pkg-config \
     bsdutils:script procps:/bin/kill strace redis-server nginx:/usr/sbin/nginx prometheus:promtool \
-    prometheus-alertmanager
+    prometheus-alertmanager haproxy:/usr/sbin/haproxy
   setup_lint
   setup_solver
   setup_browser

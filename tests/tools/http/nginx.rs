@@ -34,12 +34,13 @@ impl Nginx {
     }
 
     /// Starts a proxy that serves `upstream` under `/weir/`.
-    fn with_prefix(upstream: SocketAddr) -> Self {
-        let at_root = "    location / {\n        proxy_pass http://127.0.0.1:3000;\n";
-        Self::with_config(&[upstream], &manual_block(0).replace(at_root, manual_block(1)))
+    pub(crate) fn with_prefix(upstream: SocketAddr) -> Self {
+        let (head, location) = manual_block(0).split_once("    location / {").unwrap();
+        let (_, rest) = location.split_once("\n\n").unwrap();
+        Self::with_config(&[upstream], &[head, manual_block(1), rest].concat())
     }
 
-    fn with_config(upstreams: &[SocketAddr], config: &str) -> Self {
+    pub(crate) fn with_config(upstreams: &[SocketAddr], config: &str) -> Self {
         let servers =
             String::from_iter(upstreams.iter().map(|address| format!("server {address}; ")));
         let address = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
@@ -64,7 +65,7 @@ impl Nginx {
 }
 
 /// Returns the nginx block of the manual with this index.
-fn manual_block(index: usize) -> &'static str {
+pub(crate) fn manual_block(index: usize) -> &'static str {
     let manual = include_str!("../../../docs/operations/tls.md");
     let rest = manual.split("```nginx\n").nth(index + 1).unwrap();
     rest.split("```").next().unwrap()

@@ -5,6 +5,7 @@ mod delivery;
 mod feeds;
 mod params;
 mod pending_updates;
+mod proxy_stall;
 mod stream;
 
 use std::collections::BTreeMap;

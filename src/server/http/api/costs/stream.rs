@@ -29,6 +29,7 @@ use crate::access::{Access, StreamPermit};
 use crate::api::costs::delivery::{count_outcomes, deliver};
 use crate::api::costs::params::{AckMode, CostParams};
 use crate::api::costs::pending_updates::{CompletedUpdate, PendingUpdates};
+use crate::api::costs::proxy_stall::{PROXY_STALL_TIMEOUT, ProxyStallDetector, proxy_stalled};
 use crate::middleware::unread_body::{LINGER, discard_body};
 use crate::request::body::BodyMeter;
 use crate::request::decoder::MAX_INLINE_DECODE_BYTES;
@@ -60,7 +61,8 @@ pub(crate) fn handle_ndjson(
     permit: Option<StreamPermit>,
 ) -> HttpResponse {
     let connection = request.conn_data::<Connection>().cloned();
-    let body = start(payload.into_inner(), access, params, permit, connection);
+    let proxy_stall = ProxyStallDetector::for_request(request);
+    let body = start(payload.into_inner(), access, params, permit, connection, proxy_stall);
     HttpResponse::Ok()
         .content_type("application/x-ndjson")
         .insert_header(("cache-control", "no-store, no-transform"))
@@ -76,7 +78,7 @@ pub(crate) fn serve_in_memory(
     access: Access,
 ) -> impl Stream<Item = Bytes> {
     let payload = Payload::Stream { payload: Box::pin(lines.map(Ok::<_, PayloadError>)) as _ };
-    start(payload, access, CostParams::default(), None, None)
+    start(payload, access, CostParams::default(), None, None, None)
 }
 
 /// Spawns the task of a stream, which runs until the returned response is dropped.
@@ -86,6 +88,7 @@ fn start(
     params: CostParams,
     permit: Option<StreamPermit>,
     connection: Option<Connection>,
+    proxy_stall: Option<ProxyStallDetector>,
 ) -> impl Stream<Item = Bytes> {
     let (acknowledgements, receiver) = mpsc::channel(1);
     let cost_stream = CostStream {
@@ -94,6 +97,7 @@ fn start(
         memory: access.node.reservation(Purpose::Input),
         unread: Bytes::new(),
         idle: Box::pin(access.clock.sleep(IDLE_TIMEOUT)),
+        proxy_stall,
         access,
         params,
         payload,
@@ -134,6 +138,7 @@ struct CostStream {
     waited: Duration,
     /// Expires no later than the idle timeout. It is extended only then, not for each update.
     idle: Pin<Box<Sleep>>,
+    proxy_stall: Option<ProxyStallDetector>,
     pending: PendingUpdates,
     /// Covers the pending updates until their acknowledgements are sent.
     memory: Reservation,
@@ -159,6 +164,8 @@ enum Event {
     /// The client has sent nothing on its update stream for `IDLE_TIMEOUT`, so the stream is
     /// closed.
     Idle,
+    /// The proxy has stopped forwarding the request body, so the stream is closed.
+    ProxyStalled,
     /// The credential of the update stream's caller has expired, was revoked or has different
     /// permissions, so the stream must end.
     AccessRevoked(Problem),
@@ -233,6 +240,7 @@ impl CostStream {
                     }
                 }
                 Event::AccessRevoked(problem) => return self.drain_and_fail(problem).await,
+                Event::ProxyStalled => return Ok(Some(proxy_stalled())),
                 Event::Idle => {
                     let detail = format!(
                         "no data received for {} s; open a new stream to send more updates",
@@ -280,6 +288,18 @@ impl CostStream {
         let is_idle = self.pending.is_empty();
         let clock = &self.access.clock;
         let idle = &mut self.idle;
+
+        let buffered = self.buffer.buffered_bytes();
+        let may_be_stalled = is_idle
+            && can_read
+            && self.proxy_stall.as_ref().is_some_and(|detector| detector.is_suspect(buffered));
+        let timeout = if may_be_stalled {
+            idle.set(clock.sleep(PROXY_STALL_TIMEOUT));
+            PROXY_STALL_TIMEOUT
+        } else {
+            IDLE_TIMEOUT
+        };
+
         let mut completed = pin!(self.pending.wait_for_batch());
         let unread = &mut self.unread;
         let payload = &mut self.payload;
@@ -299,7 +319,8 @@ impl CostStream {
                 return Poll::Ready(Event::Chunk(chunk));
             }
             while is_idle && idle.as_mut().poll(context).is_ready() {
-                match IDLE_TIMEOUT.saturating_sub(clock.now().since(started)) {
+                match timeout.saturating_sub(clock.now().since(started)) {
+                    Duration::ZERO if may_be_stalled => return Poll::Ready(Event::ProxyStalled),
                     Duration::ZERO => return Poll::Ready(Event::Idle),
                     remaining => idle.set(clock.sleep(remaining)),
                 }
@@ -388,7 +409,11 @@ impl CostStream {
             self.pending.push(Some(number), parsed);
         }
 
-        self.meter_incomplete_line(chunk.map_or(0, <[u8]>::len))
+        let bytes_received = chunk.map_or(0, <[u8]>::len);
+        if let Some(detector) = &mut self.proxy_stall {
+            detector.record(bytes_received, self.waited);
+        }
+        self.meter_incomplete_line(bytes_received)
     }
 
     /// Enforces the memory budget and the minimum data rate if the incomplete line is long.
