@@ -7,7 +7,7 @@ import { renderNodes } from './nodes.js';
 import { renderCluster, renderSessions, summarizeCluster } from './views.js';
 
 const CLUSTER_INTERVAL_MS = 2000;
-/** With a key, listing sessions is rate limited. This uses 120 of the default 1,000 requests per hour. */
+/** With a key, listing sessions is rate limited. This uses 120 requests per hour. */
 const SESSIONS_INTERVAL_MS = access.key ? 30_000 : 2000;
 const REQUEST_TIMEOUT_MS = 10_000;
 const MAX_SESSIONS = 20;

@@ -43,10 +43,10 @@ pub(crate) struct AccessArguments {
     #[arg(long, value_name = "BOOL", default_value_t = true, env = "WEIR_ACCEPT_TOKENS", action = ArgAction::Set)]
     pub accept_tokens: bool,
     /// Request rate limit per user, or `off`, unless the access file sets one
-    #[arg(long, value_name = "COUNT/WINDOW", default_value = "1000/1h", env = "WEIR_USER_REQUESTS", value_parser = expecting(parse_request_limit))]
+    #[arg(long, value_name = "COUNT/WINDOW", default_value = "6000/1m", env = "WEIR_USER_REQUESTS", value_parser = expecting(parse_request_limit))]
     user_requests: Limited<Quota>,
     /// Maximum number of concurrent streams per user, or `off`, unless the access file sets one
-    #[arg(long, value_name = "COUNT", default_value = "10", env = "WEIR_USER_STREAMS", value_parser = expecting(parse_stream_limit))]
+    #[arg(long, value_name = "COUNT", default_value = "100", env = "WEIR_USER_STREAMS", value_parser = expecting(parse_stream_limit))]
     user_streams: Limited<u32>,
     /// Maximum number of running sessions per tenant, or `off`, unless the access file sets one
     #[arg(long, value_name = "COUNT", default_value = "off", env = "WEIR_TENANT_SESSIONS", value_parser = expecting(parse_stream_limit))]

@@ -63,14 +63,14 @@ pub struct Limits {
 }
 
 impl Default for Limits {
-    /// Returns the default limits: 1,000 requests per hour and 10 streams per user, 100
+    /// Returns the default limits: 6,000 requests per minute and 100 streams per user, 100
     /// unauthenticated requests per 5 minutes per IP address, and no server-wide limit.
     fn default() -> Self {
         let quota = |requests, minutes: u64| {
             Some(Quota { requests, window: Duration::from_secs(60 * minutes) })
         };
         Self {
-            user: Limit { requests: quota(1_000, 60), streams: Some(10) },
+            user: Limit { requests: quota(6_000, 1), streams: Some(100) },
             address: quota(100, 5),
             all: Limit { requests: None, streams: None },
         }

@@ -36,8 +36,8 @@ impl AccessRule {
         Self { permission: Some(permission), ..Self::AUTHENTICATED }
     }
 
-    /// Exempts the endpoint from the rate limit. Used for updates and solution reads, which the
-    /// session throttles by backpressure.
+    /// Exempts the endpoint from the rate limit. Used for updates and for reads of solutions and
+    /// outputs, which the session throttles by backpressure.
     pub const fn without_rate_limit(self) -> Self {
         Self { is_rate_limited: false, ..self }
     }

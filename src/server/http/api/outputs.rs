@@ -1,12 +1,15 @@
 //! `GET` and `PUT /api/v1/sessions/{id}/outputs`: the values of a session's edges and other outputs,
 //! and changes to the outputs and limits.
 
+use std::pin::pin;
+
 use actix_web::http::Method;
 use actix_web::web::{self, Path, Payload};
 use actix_web::{HttpRequest, HttpResponse};
 use schemars::JsonSchema;
 use serde::Deserialize;
 use weir_policy::access::Permission;
+use weir_policy::ids::SessionName;
 use weir_protocol::costs::CostAcknowledgement;
 use weir_protocol::json::to_reserved_vec;
 use weir_protocol::network::outputs::{BYTES_PER_OUTPUT, OutputsRequest, OutputsResponse};
@@ -62,7 +65,7 @@ impl OutputParams {
 pub(crate) const GET_OUTPUTS: Endpoint = Endpoint {
     method: Method::GET,
     path: "/api/v1/sessions/{id}/outputs",
-    access: AccessRule::requires(Permission::Read),
+    access: AccessRule::requires(Permission::Read).without_rate_limit(),
     handler: |route| route.to(get_outputs),
     operation: |operation| {
         use ProblemKind::*;
@@ -114,20 +117,29 @@ async fn get_outputs(
     negotiate(&request, &["application/json"])?;
     let name = parse_session_name(&path)?;
     let (selection, wait) = query(&request).read(OutputParams::validate)?;
+    access.charge_if_unknown(name, pin!(read_outputs(&access, name, selection, wait))).await
+}
+
+async fn read_outputs(
+    access: &Access,
+    name: SessionName,
+    selection: OutputSelection,
+    wait: WaitParams,
+) -> Result<HttpResponse, HttpProblem> {
     let session = access.authorize_session(name).await?;
 
     let read = async || {
         // The length of the URL limits a list. Other responses grow with the network.
         let slot = match selection {
             OutputSelection::Listed(_) => None,
-            OutputSelection::All | OutputSelection::Limited => Some(download_slot(&access).await?),
+            OutputSelection::All | OutputSelection::Limited => Some(download_slot(access).await?),
         };
         let node = access.node.at_least(wait.at_least);
         let (outputs, memory) = node.reserved_outputs(session, selection.clone(), None).await?;
         Ok((outputs, memory, slot))
     };
     let (OutputsResult { system_version, converged, values }, mut memory, slot) =
-        query_solved(&access, session, &wait, read, |(outputs, ..)| outputs.converged).await?;
+        query_solved(access, session, &wait, read, |(outputs, ..)| outputs.converged).await?;
     access.revalidate().await?;
 
     let encode = move || {
@@ -140,7 +152,7 @@ async fn get_outputs(
         Some(_) => web::block(encode).await.map_err(|_| NodeError::Stopped)??,
         None => encode()?,
     };
-    Ok(reserved_response(&access, json_head(), text, memory, slot))
+    Ok(reserved_response(access, json_head(), text, memory, slot))
 }
 
 async fn replace_outputs(

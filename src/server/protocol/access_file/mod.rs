@@ -267,7 +267,7 @@ limits:
         assert!(caller.has_permission(Permission::Change));
         assert!(!caller.has_permission(Permission::Read));
         let minute = Quota { requests: 5, window: Duration::from_secs(60) };
-        assert_eq!(*limit, Limit { requests: Some(minute), streams: Some(10) });
+        assert_eq!(*limit, Limit { requests: Some(minute), streams: Some(100) });
         assert_eq!(settings.limits.address, None);
         assert_eq!(settings.limits.user, Limits::default().user);
     }

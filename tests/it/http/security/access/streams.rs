@@ -157,7 +157,7 @@ fn update_stream_ends_on_key_revocation_and_reports_accepted_count() {
 #[test]
 fn stream_quota_is_enforced_and_slots_are_released() {
     let key = ApiKey::new("operator", "grid", "solve");
-    let server = AuthServer::start(&[&key], "limits: {user: {requests: off}}");
+    let server = AuthServer::start(&[&key], "limits: {user: {requests: off, streams: 10}}");
     let send = |request_line: &str| server.request(request_line, Some(&key.header()), "");
 
     for round in 0..100 {
@@ -233,6 +233,35 @@ fn rate_limits_are_enforced_and_reported_except_for_admins() {
         assert_eq!((response.status, response.header("ratelimit")), (200, None));
     }
     assert_eq!(server.request("GET /livez", None, "").text(), "yes\n");
+}
+
+#[test]
+fn default_limits_admit_a_room_of_dashboards() {
+    const DASHBOARDS: usize = 50;
+    let key = ApiKey::new("room", "grid", "solve");
+    let server = AuthServer::start(&[&key], "");
+    let session = server.open(&key);
+
+    let _streams = Vec::from_iter((0..DASHBOARDS).map(|_| stream(&server, &session, &key, 0)));
+    let status =
+        server.request(&format!("GET /api/v1/sessions/{session}"), Some(&key.header()), "");
+    assert_eq!(status.header("ratelimit-policy"), Some("\"user\";q=6000;w=60"));
+}
+
+#[test]
+fn reads_of_outputs_count_only_if_the_session_is_unknown() {
+    let [reader, root] = [("reader", "read"), ("root", "admin")]
+        .map(|(name, permissions)| ApiKey::new(name, "grid", permissions));
+    let server = AuthServer::start(&[&reader, &root], "limits: {user: {requests: 2/1h}}");
+    let session = server.open(&root);
+    let read = |session: &str| {
+        let request_line = format!("GET /api/v1/sessions/{session}/outputs");
+        server.request(&request_line, Some(&reader.header()), "").status
+    };
+
+    assert_eq!([&*session; 5].map(read), [200; 5]);
+    assert_eq!(["unknown"; 3].map(read), [404, 404, 429]);
+    assert_eq!(read(&session), 200);
 }
 
 #[test]
