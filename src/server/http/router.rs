@@ -74,6 +74,10 @@ static UNLISTED: &[Endpoint] = &[
     health::HEAD_HEALTH,
     health::GET_ROOT_HEALTH,
     health::HEAD_ROOT_HEALTH,
+    Endpoint { method: Method::HEAD, operation: describe_head, ..health::GET_LIVENESS },
+    Endpoint { method: Method::HEAD, operation: describe_head, ..monitoring::GET_METRICS },
+    Endpoint { method: Method::HEAD, operation: describe_head, ..sessions::GET_SESSION },
+    Endpoint { method: Method::HEAD, operation: describe_head, ..solution::GET_SOLUTION },
     pages::GET_DOCS,
     pages::GET_DOCS_SCRIPT,
     pages::GET_START_PAGE,
@@ -86,6 +90,10 @@ static UNLISTED: &[Endpoint] = &[
     resource_metadata::GET_METADATA,
     resource_metadata::GET_MCP_METADATA,
 ];
+
+fn describe_head(operation: Operation<'_>) -> Operation<'_> {
+    operation.response(200, "The headers of the response to `GET`")
+}
 
 fn all_endpoints() -> impl Iterator<Item = &'static Endpoint> {
     LISTED.iter().chain(UNLISTED)

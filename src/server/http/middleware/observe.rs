@@ -4,7 +4,9 @@ use std::rc::Rc;
 
 use actix_web::body::MessageBody;
 use actix_web::dev::{ServiceRequest, ServiceResponse};
-use actix_web::http::header::{CONTENT_TYPE, HeaderValue};
+use actix_web::http::header::{
+    ACCESS_CONTROL_ALLOW_ORIGIN, ACCESS_CONTROL_EXPOSE_HEADERS, CONTENT_TYPE, HeaderValue,
+};
 use actix_web::http::{Method, StatusCode};
 use actix_web::middleware::Next;
 use actix_web::web::Data;
@@ -43,6 +45,10 @@ pub(crate) async fn observe_request<B: MessageBody>(
     let origin = &observed.control.route(response.request(), &observed.context).origin;
     let id = HeaderValue::from_str(&origin.request_id).expect("a request ID is ASCII");
     response.headers_mut().insert(REQUEST_ID, id);
+    // The CORS middleware has exposed only the headers that it saw.
+    if response.headers().contains_key(ACCESS_CONTROL_ALLOW_ORIGIN) {
+        response.headers_mut().append(ACCESS_CONTROL_EXPOSE_HEADERS, REQUEST_ID.into());
+    }
     Ok(response)
 }
 

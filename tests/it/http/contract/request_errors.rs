@@ -7,6 +7,7 @@ use std::time::Duration;
 use serde_json::Value;
 
 use crate::support::http::client::{Response, get, post_json, request};
+use crate::support::http::process::Process;
 use crate::support::http::server::TestServer;
 use crate::support::http::systems::SPEC_EXAMPLE;
 
@@ -282,4 +283,37 @@ fn stream_error_links_to_its_explanation() {
     let page = get(server.address, problem["type"].as_str().unwrap());
     assert_eq!(page.status, 200);
     assert!(page.text().starts_with(problem["title"].as_str().unwrap()));
+}
+
+#[test]
+fn page_of_an_allowed_origin_can_read_the_request_id() {
+    let server = Process::start(&["--cors-origin", "https://site.example"]);
+    let response =
+        request(server.address, "GET /health", &[("origin", "https://site.example")], b"");
+    let lists = response.headers.iter().filter(|(name, _)| name == "access-control-expose-headers");
+    let exposed = Vec::from_iter(lists.flat_map(|(_, list)| list.split(',').map(str::trim)));
+    assert!(exposed.contains(&"x-request-id") && exposed.contains(&"cache-control"), "{exposed:?}");
+}
+
+#[test]
+fn head_returns_the_status_of_get_without_a_body() {
+    let server = TestServer::start();
+    assert_eq!(
+        post_json(server.address, "/api/v1/sessions?session_id=s", SPEC_EXAMPLE).status,
+        201
+    );
+    for (path, status) in [
+        ("/livez", 200),
+        ("/metrics", 200),
+        ("/api/v1/sessions/s", 200),
+        ("/api/v1/sessions/s/solution", 200),
+        ("/api/v1/sessions/unknown", 404),
+    ] {
+        let mut socket = std::net::TcpStream::connect(server.address).unwrap();
+        write!(socket, "HEAD {path} HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n\r\n")
+            .unwrap();
+        let response = std::io::read_to_string(socket).unwrap();
+        assert!(response.starts_with(&format!("HTTP/1.1 {status}")), "{path}: {response}");
+        assert!(response.ends_with("\r\n\r\n"), "{path}: {response}");
+    }
 }

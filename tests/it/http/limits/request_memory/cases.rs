@@ -25,6 +25,11 @@ const WITHOUT_AMPLIFICATION: &[&str] = &[
     "GET /metrics",
     "GET /api/v1/health",
     "HEAD /api/v1/health",
+    "HEAD /livez",
+    "HEAD /metrics",
+    "HEAD /api/v1/sessions/{id}",
+    // It has the handler of `GET`, which has a case.
+    "HEAD /api/v1/sessions/{id}/solution",
     "GET /api/v1/cluster",
     "GET /api/v1/swarm",
     "GET /api/v1/swarm/agents",

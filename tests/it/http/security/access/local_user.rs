@@ -39,8 +39,11 @@ fn every_protected_operation_rejects_proxies_and_other_origins() {
     for line in lines {
         for (headers, code) in [(FORWARDED, "local-user-only"), (OTHER_PORT, "origin-not-allowed")]
         {
-            let problem = request(server.address, &line, &headers, b"").json();
-            assert_eq!(problem_code(&problem), code, "{line}");
+            let response = request(server.address, &line, &headers, b"");
+            assert_eq!(response.status, 403, "{line}");
+            if !line.starts_with("HEAD") {
+                assert_eq!(problem_code(&response.json()), code, "{line}");
+            }
         }
     }
 }
