@@ -105,14 +105,23 @@ impl Grant {
 
     fn tenant_of(&self, claims: &Value) -> Result<Tenant, String> {
         let Some(claim) = &self.tenant_claim else { return Ok(self.tenant.clone()) };
-        let Some(tenant) = text_claim(claims, claim) else {
-            return Err(format!(
-                "the token's tenant claim `{claim}` is missing or empty; configure the issuer to \
-                 include it"
-            ));
+        let found = match &claims[claim] {
+            Value::String(name) if !name.is_empty() => {
+                check_length(name)?;
+                return Ok(Tenant::new(name));
+            }
+            // A float could be the rounded value of several IDs.
+            Value::Number(id) if !id.is_f64() => return Ok(Tenant::new(&id.to_string())),
+            Value::Null | Value::String(_) => "missing or empty",
+            Value::Number(_) => "not a 64-bit integer",
+            Value::Bool(_) => "a boolean",
+            Value::Array(_) => "an array",
+            Value::Object(_) => "an object",
         };
-        check_length(tenant)?;
-        Ok(Tenant::new(tenant))
+        Err(format!(
+            "the token's tenant claim `{claim}` is {found}; configure the issuer to include it as \
+             a string or an integer"
+        ))
     }
 
     fn permissions_of(&self, claims: &Value) -> Permissions {

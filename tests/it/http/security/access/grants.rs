@@ -114,6 +114,9 @@ fn token_needs_a_subject_and_its_tenant_claim() {
     let tenant = |claims| caller(entry, &claims).ok().map(|caller| caller.tenant);
 
     assert_eq!(tenant(json!({ "sub": "a", "org": "heat" })), Some(Tenant::new("heat")));
+    assert_eq!(tenant(json!({ "sub": "a", "org": 42 })), Some(Tenant::new("42")));
+    assert_eq!(tenant(json!({ "sub": "a", "org": 1e30 })), None);
+    assert!(caller(entry, &json!({ "sub": "a", "org": ["heat"] })).unwrap_err().contains("array"));
     assert_eq!(tenant(json!({ "sub": "a" })), None);
     assert_eq!(tenant(json!({ "org": "heat" })), None);
     assert_eq!(tenant(json!({ "sub": "a".repeat(256), "org": "heat" })), None);
