@@ -109,7 +109,10 @@ impl MonitoringArguments {
     /// Follows the OpenTelemetry specification of the `OTEL_*` variables.
     fn traces(&self) -> Result<Option<TraceExporter>, String> {
         const FULL_URL: &str = "OTEL_EXPORTER_OTLP_TRACES_ENDPOINT";
-        if !self.tracing {
+        if !self.tracing
+            || is_set_to("OTEL_SDK_DISABLED", "true")
+            || is_set_to("OTEL_TRACES_EXPORTER", "none")
+        {
             return Ok(None);
         }
 
@@ -134,8 +137,7 @@ impl MonitoringArguments {
             ));
         }
 
-        let service_name = variable("OTEL_SERVICE_NAME").unwrap_or_else(|| "weir".to_owned());
-        let exporter = TraceExporter::new(destination, service_name);
+        let exporter = TraceExporter::new(destination, variable("OTEL_SERVICE_NAME"));
         exporter.map(Some).map_err(|error| format!("cannot export traces: {error}"))
     }
 }
@@ -153,4 +155,8 @@ pub(crate) fn instance_name(advertised: Option<SocketAddr>, bound: SocketAddr) -
 
 fn variable(name: &str) -> Option<String> {
     std::env::var(name).ok().filter(|value| !value.is_empty())
+}
+
+fn is_set_to(name: &str, expected: &str) -> bool {
+    variable(name).is_some_and(|value| value.eq_ignore_ascii_case(expected))
 }

@@ -16,6 +16,7 @@ use opentelemetry_http::{Bytes, HttpClient, HttpError, Request, Response};
 use opentelemetry_otlp::{RetryPolicy, SpanExporter, WithExportConfig, WithHttpConfig};
 use opentelemetry_sdk::Resource;
 use opentelemetry_sdk::propagation::TraceContextPropagator;
+use opentelemetry_sdk::resource::EnvResourceDetector;
 use opentelemetry_sdk::trace::{SpanData, SpanExporter as _};
 use tokio::sync::Notify;
 use weir_runtime::clock::Clock;
@@ -85,16 +86,17 @@ pub(crate) fn child_span(parent: SpanIds) -> SpanIds {
 /// The OTLP exporter, before it is started.
 pub struct TraceExporter {
     exporter: SpanExporter,
-    service_name: String,
+    service_name: Option<String>,
 }
 
 impl TraceExporter {
     /// Creates an exporter that posts to `destination`, with the headers in the standard variable
-    /// `OTEL_EXPORTER_OTLP_HEADERS`.
+    /// `OTEL_EXPORTER_OTLP_HEADERS`. Without a `service_name`, the service has the name in
+    /// `OTEL_RESOURCE_ATTRIBUTES`, or else `weir`.
     ///
     /// # Errors
     /// Describes why the OpenTelemetry library rejects the configuration.
-    pub fn new(destination: Destination, service_name: String) -> Result<Self, String> {
+    pub fn new(destination: Destination, service_name: Option<String>) -> Result<Self, String> {
         let exporter = SpanExporter::builder()
             .with_http()
             .with_endpoint(destination.url().to_string())
@@ -108,8 +110,11 @@ impl TraceExporter {
     /// Spawns the task that sends spans on the current thread.
     pub(crate) fn start(self, instance: String, clock: &Clock, delivery: Delivery) -> Arc<Traces> {
         let Self { mut exporter, service_name } = self;
+        // Later attributes replace earlier ones.
         let resource = Resource::builder()
-            .with_service_name(service_name)
+            .with_service_name("weir")
+            .with_detector(Box::new(EnvResourceDetector::new()))
+            .with_attributes(service_name.map(|name| KeyValue::new("service.name", name)))
             .with_attribute(KeyValue::new("service.version", env!("CARGO_PKG_VERSION")))
             .with_attribute(KeyValue::new("service.instance.id", instance));
         exporter.set_resource(&resource.build());

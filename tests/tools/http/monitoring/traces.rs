@@ -107,3 +107,15 @@ fn updates_are_sampled_unless_the_caller_decides_and_shutdown_sends_the_rest() {
     );
     assert_eq!(named("solve").next().unwrap()["parent"], root[0]["id"]);
 }
+
+#[test]
+fn service_is_named_by_its_variable_or_else_by_the_resource_attributes() {
+    let attributes = ("OTEL_RESOURCE_ATTRIBUTES", "service.name=listed");
+    for (name, expected) in [("", "listed"), ("own", "own")] {
+        let mut collector = Collector::start();
+        let variables = [(ENDPOINT, &*collector.url), attributes, ("OTEL_SERVICE_NAME", name)];
+        let server = start("", &variables);
+        assert_eq!(traced_post(&server, "/none", "", "01"), 404);
+        assert_eq!(collector.spans().next().unwrap()["service.name"], expected);
+    }
+}

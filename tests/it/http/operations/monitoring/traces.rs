@@ -21,3 +21,19 @@ fn unresponsive_collector_delays_no_client_and_its_queue_is_bounded() {
     server.signal(Signal::TERM);
     assert!(server.wait().unwrap().success());
 }
+
+#[test]
+fn standard_variables_turn_tracing_off() {
+    for variable in [("OTEL_SDK_DISABLED", "TRUE"), ("OTEL_TRACES_EXPORTER", "none")] {
+        let collector = TcpListener::bind("127.0.0.1:0").unwrap();
+        let url = format!("http://{}", collector.local_addr().unwrap());
+        let mut server = start("", &[(ENDPOINT, &url), variable]);
+        assert_eq!(traced_post(&server, "/none", "", "01"), 404);
+
+        // A shutdown sends the remaining spans.
+        server.signal(Signal::TERM);
+        assert!(server.wait().unwrap().success());
+        collector.set_nonblocking(true).unwrap();
+        assert!(collector.accept().is_err(), "{variable:?}");
+    }
+}
