@@ -20,7 +20,7 @@ const run = (command, ...words) => execFileSync(command, words, { cwd: project, 
 
 test('the examples pass `tsc --strict` and print what the manual shows', () => {
   writeFileSync(join(project, 'package.json'), '{"type": "module"}');
-  const archive = run('npm', 'pack', '--silent', '--ignore-scripts', inRepository('clients/javascript')).trim();
+  const archive = run('npm', 'pack', '--silent', inRepository('clients/javascript')).trim();
   run('npm', 'install', '--offline', '--silent', '--no-audit', `./${archive}`);
 
   writeFileSync(join(project, 'validators.json'), JSON.stringify(cluster.validators));
@@ -49,7 +49,7 @@ test('the examples pass `tsc --strict` and print what the manual shows', () => {
 
 test('a clone installs without Rust, and a local solve says how to get the WebAssembly module', () => {
   const clone = join(project, 'clone');
-  const tracked = execFileSync('git', ['ls-files', '-z', 'LICENSE-*', 'clients/javascript'], { cwd: inRepository('') });
+  const tracked = execFileSync('git', ['ls-files', '-z', 'clients/javascript'], { cwd: inRepository('') });
   for (const path of tracked.toString().split('\0').filter(Boolean)) cpSync(inRepository(path), join(clone, path));
 
   const application = join(project, 'application');
@@ -70,4 +70,13 @@ test('a clone installs without Rust, and a local solve says how to get the WebAs
     await solve([[2]], [1]).catch(error => console.log(error.code, error.message));`;
   const output = runThere('node', '--input-type=module', '--eval', program);
   assert.match(output, /^0\.5\nwasm-unavailable .*scripts\/build-wasm/);
+});
+
+test('a copy of the package is packed with the licenses of the repository', () => {
+  const copy = join(project, 'elsewhere/copy');
+  cpSync(inRepository('clients/javascript'), copy, { recursive: true });
+  const archive = run('npm', 'pack', '--silent', copy).trim();
+  for (const license of ['LICENSE-APACHE', 'LICENSE-MIT']) {
+    assert.equal(run('tar', '-xzOf', archive, `package/${license}`), readFileSync(inRepository(license), 'utf8'));
+  }
 });
