@@ -115,7 +115,7 @@ fn small_objects(schema: &Value) -> Vec<Value> {
 
 /// Returns an object with the required fields, and the first of any alternative ones.
 fn minimal_object(schema: &Value) -> Map<String, Value> {
-    let lists = [&schema["required"], &schema["anyOf"][0]["required"]];
+    let lists = [&schema["required"], &schema["then"]["required"]];
     let names = lists.into_iter().filter_map(Value::as_array).flatten().filter_map(Value::as_str);
     let field = |name: &str| (name.to_owned(), small_values(&schema["properties"][name]).remove(0));
     names.map(field).collect()

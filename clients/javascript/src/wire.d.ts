@@ -42,10 +42,13 @@ export interface components {
             timestamp?: (string | number) | null;
             /** @description The sender's name. Together with `sequence` or `update_id` it forms an idempotency key, so that a retried update is applied only once. */
             source_node?: string | null;
+            /** Format: int64 */
             sequence?: number | null;
             /** @description An ID for the update that is unique within `source_node`, for use as an idempotency key instead of `sequence`. */
             update_id?: string | null;
+            /** Format: int64 */
             propagation_depth?: number | null;
+            /** Format: double */
             computation_confidence?: number | null;
             /** @description Values to add to entries of `b`. They are applied before `b_updates`. */
             delta_costs?: components["schemas"]["SparseVector"] | null;
@@ -72,7 +75,7 @@ export interface components {
             /** @description The grounded nodes among `add_nodes`. */
             ground?: components["schemas"]["GroundedNode"][] | null;
             add_edges?: components["schemas"]["Edges"] | null;
-        } | unknown | unknown | unknown | unknown | unknown | unknown | unknown | unknown | unknown | unknown | unknown | unknown | unknown;
+        };
         /** @description The name by which clients address a session: the `session_id` that its creator chose, or its internal ID. */
         SessionName: string;
         /** @description Name of a feed (a shared log of updates that sessions follow), unique within its tenant. */
@@ -87,8 +90,12 @@ export interface components {
         /** @description Sets one entry of `b`. */
         BUpdate: {
             index: components["schemas"]["Id"];
-            /** @description The value that the client expects this entry of `b` to have now. The update is rejected if it differs. */
+            /**
+             * Format: double
+             * @description The value that the client expects this entry of `b` to have now. The update is rejected if it differs.
+             */
             old_value?: number | null;
+            /** Format: double */
             new_value: number;
         };
         /** @description Positions in `A`, and one value for each. */
@@ -101,30 +108,43 @@ export interface components {
         MatrixUpdate: {
             row: components["schemas"]["Id"];
             col: components["schemas"]["Id"];
-            /** @description The value that the client expects this entry of `A` to have now. The update is rejected if it differs. */
+            /**
+             * Format: double
+             * @description The value that the client expects this entry of `A` to have now. The update is rejected if it differs.
+             */
             old_value?: number | null;
+            /** Format: double */
             new_value: number;
         };
         /** @description Sets the weight, the shift or the offset of an edge. Weight 0 takes the edge out of service. */
         EdgeUpdate: {
             edge: components["schemas"]["EdgeId"];
+            /** Format: double */
             weight?: number | null;
+            /** Format: double */
             shift?: number | null;
+            /** Format: double */
             offset?: number | null;
-        } | unknown | unknown | unknown;
+        };
         /** @description An index or a name, or the labels of the two ends of an edge. */
         EdgeId: components["schemas"]["Id"] | string[];
         /** @description Replaces both limits of an edge or output. A limit that is not given is removed. */
         LimitUpdate: {
             output: components["schemas"]["EdgeId"];
+            /** Format: double */
             min?: number | null;
+            /** Format: double */
             max?: number | null;
-            /** @description Short for `min` = −`limit` and `max` = `limit`. */
+            /**
+             * Format: double
+             * @description Short for `min` = −`limit` and `max` = `limit`.
+             */
             limit?: number | null;
         };
         /** @description A node whose entry of `x` is fixed, by default at 0. Its entry of `b` is ignored. */
         GroundedNode: components["schemas"]["Id"] | {
             node: components["schemas"]["Id"];
+            /** Format: double */
             potential: number;
         };
         /** @description The edges of a network, with one element per edge in each array. An edge carries the flow `weight · (x[from] − x[to] − shift) + offset`. In `from` and `to`, `null` is ground. */
@@ -155,15 +175,24 @@ export interface components {
             local_costs?: components["schemas"]["SparseVector"] | null;
             /** @description Whether to withdraw all values that the agent has reported earlier. Without new values, the agent leaves the session. */
             withdraw?: boolean | null;
-            /** @description The weight of this agent's report when several agents' values for an entry of `b` are merged; 1 by default. */
+            /**
+             * Format: double
+             * @description The weight of this agent's report when several agents' values for an entry of `b` are merged; 1 by default.
+             */
             computation_confidence?: number | null;
-            /** @description The agent's own measurement of its network latency, in milliseconds. The session's status shows it. */
+            /**
+             * Format: double
+             * @description The agent's own measurement of its network latency, in milliseconds. The session's status shows it.
+             */
             network_latency?: number | null;
-            /** @description The agent's time to live from now on, in milliseconds. It overrides that of the session. */
+            /**
+             * Format: int64
+             * @description The agent's time to live from now on, in milliseconds. It overrides that of the session.
+             */
             time_to_live_ms?: number | null;
             /** @description Ed25519 signature of the report, in hexadecimal. Required if the server has a fixed list of agents. */
             signature?: string | null;
-        } | unknown | unknown;
+        };
         /** @description A linear system as uploaded files: `matrix` and `vector`, or the resistor network that `edges`, `ground` and `inject` describe. */
         SystemUpload: {
             /** @description A Matrix Market or Harwell-Boeing file, optionally compressed with gzip. */
@@ -179,7 +208,7 @@ export interface components {
             /** @description The current or power to inject into nodes of `edges`, one `NODE=AMOUNT` per part. */
             inject?: string[];
             options?: components["schemas"]["Options"];
-        } | unknown | unknown;
+        };
         /** @description How to solve a system and what to stream. */
         Options: {
             /** @description A name for the session, unique within the tenant: a UUID, or up to 64 letters, digits, `_`, `-` or `.`. Repeating the request returns the existing session. A live session with a name is persistent, unless it has `linger_ms`. By default, the server assigns an ID. */
@@ -196,31 +225,37 @@ export interface components {
             preconditioner?: components["schemas"]["PreconditionerName"] | null;
             sweep?: components["schemas"]["Sweep"] | null;
             /**
+             * Format: double
              * @description Relative residual tolerance. The solve has converged when `‖b − A x‖₂ ≤ tolerance · ‖b‖₂` and each row's residual is also small relative to that row's own scale, or when rounding errors prevent a smaller residual.
              * @default 1e-8
              */
             tolerance?: number | null;
             /**
+             * Format: double
              * @description A second tolerance for live sessions, so that small updates are not lost below `tolerance`. Each row that an update reaches is solved until its residual is at most this fraction of the update's mean size, or as small as rounding errors allow. 0 disables this criterion: updates are then cheaper, but those below `tolerance` do not change `x`.
              * @default 0.0001
              */
             update_tolerance?: number | null;
             /**
+             * Format: int64
              * @description Maximum total number of iterations, over all methods used.
              * @default 10000
              */
             max_iterations?: number | null;
             /**
+             * Format: int64
              * @description Number of consecutive iterations for which an iterative method must meet `tolerance`, at most `max_iterations`. It does not apply to a direct solve, which `hybrid` may choose, or to a local relaxation. A solve ends earlier if its residual is exactly zero.
              * @default 1
              */
             consecutive_iterations?: number | null;
             /**
+             * Format: double
              * @description The damping factor of `jacobi` or `gauss_seidel`.
              * @default 1
              */
             damping?: number | null;
             /**
+             * Format: int64
              * @description The restart length of `gmres`.
              * @default 50
              */
@@ -230,9 +265,15 @@ export interface components {
              * @default true
              */
             auto_correction?: boolean | null;
-            /** @description Memory limit for a method's factors, basis and vectors, in bytes. A method that would need more is rejected. By default, only the server's own limit applies. */
+            /**
+             * Format: int64
+             * @description Memory limit for a method's factors, basis and vectors, in bytes. A method that would need more is rejected. By default, only the server's own limit applies.
+             */
             max_memory_bytes?: number | null;
-            /** @description Time limit for the whole session, including a live one, in milliseconds. It is checked between solver steps. */
+            /**
+             * Format: int64
+             * @description Time limit for the whole session, including a live one, in milliseconds. It is checked between solver steps.
+             */
             time_budget_ms?: number | null;
             /** @description Maximum number of entries of `x` in a truncated `iteration_update` frame; 16 by default. Frames are truncated during a solve from scratch, and for subscribers that follow the `largest` changes. With `all`, none is. */
             max_x_partial_entries?: (number | "all") | null;
@@ -243,18 +284,27 @@ export interface components {
              * @default true
              */
             include_solution?: boolean | null;
-            /** @description Time for which frames are buffered before they are written, in milliseconds. Larger values mean fewer writes but higher latency. */
+            /**
+             * Format: int64
+             * @description Time for which frames are buffered before they are written, in milliseconds. Larger values mean fewer writes but higher latency.
+             */
             flush_interval_ms?: number | null;
             /** @description Names of the feeds (logs of updates that several sessions share) whose updates the session applies. Implies `live`. */
             feeds?: components["schemas"]["FeedName"][] | null;
-            /** @description Time for which a session that was opened by a streaming request waits for its subscriber to reconnect, in milliseconds. With it, a named session ends like an unnamed one. */
+            /**
+             * Format: int64
+             * @description Time for which a session that was opened by a streaming request waits for its subscriber to reconnect, in milliseconds. With it, a named session ends like an unnamed one.
+             */
             linger_ms?: number | null;
             /**
              * @description How a live session merges the values that agents report for an entry of `b`.
              * @default weighted_average
              */
             cost_aggregation?: components["schemas"]["CostAggregation"] | null;
-            /** @description Time of silence after which an agent expires and its values are withdrawn, in milliseconds. An agent can set its own. By default, agents do not expire. */
+            /**
+             * Format: int64
+             * @description Time of silence after which an agent expires and its values are withdrawn, in milliseconds. An agent can set its own. By default, agents do not expire.
+             */
             agent_time_to_live_ms?: number | null;
             /**
              * @description Whether the session stays open after it is solved, and accepts updates.
@@ -266,14 +316,20 @@ export interface components {
              * @default false
              */
             swarm_enabled?: boolean | null;
-            /** @description Fraction of validators that must confirm a solution for its `convergence_signal` to report `converged`; by default, the quorum. A certificate always requires exactly the quorum. */
+            /**
+             * Format: double
+             * @description Fraction of validators that must confirm a solution for its `convergence_signal` to report `converged`; by default, the quorum. A certificate always requires exactly the quorum.
+             */
             swarm_agreement?: number | null;
             /**
              * @description Whether the session automatically checks its `x` by recomputing rows of the residual `b − A x`.
              * @default true
              */
             verification_enabled?: boolean | null;
-            /** @description Initial number of iterations between automatic verifications. The interval shrinks to half while checks fail or `x` has not converged, and grows to twice while they pass. In a live session, each published state counts as an iteration. By default, the interval is about 100, and checks are postponed so that they take at most 2% of the session's work. An explicit interval has no such limit. */
+            /**
+             * Format: int64
+             * @description Initial number of iterations between automatic verifications. The interval shrinks to half while checks fail or `x` has not converged, and grows to twice while they pass. In a live session, each published state counts as an iteration. By default, the interval is about 100, and checks are postponed so that they take at most 2% of the session's work. An explicit interval has no such limit.
+             */
             verification_interval?: number | null;
         };
         /**
@@ -363,14 +419,17 @@ export interface components {
             method?: components["schemas"]["MethodName"] | null;
             options?: components["schemas"]["Options"] | null;
             initial_guess?: components["schemas"]["Vector"] | null;
-            /** @description Has no effect. Accepted so that the response of `GET /api/v1/sessions/{id}/system` is a valid request. */
+            /**
+             * Format: int64
+             * @description Has no effect. Accepted so that the response of `GET /api/v1/sessions/{id}/system` is a valid request.
+             */
             system_version?: number | null;
             /** @description The same as the option `feeds`. */
             feeds?: components["schemas"]["FeedName"][] | null;
             /** @description The same as the option `cost_aggregation`. */
             cost_aggregation?: components["schemas"]["CostAggregation"] | null;
             flow_nexus?: components["schemas"]["FlowNexus"] | null;
-        } | unknown | unknown;
+        };
         /**
          * @description The square matrix `A`: arrays in CSR, CSC or coordinate form, or dense rows.
          * @example {
@@ -408,8 +467,11 @@ export interface components {
         Matrix: components["schemas"]["MatrixObject"] | components["schemas"]["DenseRows"];
         /** @description A matrix given by its dimensions and the arrays in `data`. The names of the arrays determine the storage format; `format` and `nnz` are only checked against them. */
         MatrixObject: {
+            /** Format: int64 */
             rows?: number;
+            /** Format: int64 */
             cols?: number;
+            /** Format: int64 */
             nnz?: number | null;
             /** @description The storage format: `csr`, `csc`, `coo` or `dense`. It must match the arrays, except that `csr` with the arrays of CSC is read as CSC, with a warning. */
             format?: string | null;
@@ -437,10 +499,16 @@ export interface components {
             name: string;
             indices: components["schemas"]["Id"][];
             values: number[];
+            /** Format: double */
             offset?: number | null;
+            /** Format: double */
             min?: number | null;
+            /** Format: double */
             max?: number | null;
-            /** @description Short for `min` = −`limit` and `max` = `limit`. */
+            /**
+             * Format: double
+             * @description Short for `min` = −`limit` and `max` = `limit`.
+             */
             limit?: number | null;
         };
         /** @description Settings of the Flow-Nexus platform, which are accepted for compatibility. */
@@ -470,6 +538,7 @@ export interface components {
         VerifyRequest: {
             session_id: components["schemas"]["SessionName"];
             /**
+             * Format: int64
              * @description Number of probes. Each probe checks a random sample of up to 100 rows.
              * @default 10
              */
@@ -485,6 +554,7 @@ export interface components {
             /** @description A value that the validators include in the signed statement, which proves that the certificate is fresh. */
             nonce?: string | null;
             /**
+             * Format: int64
              * @description With `certificate`: the maximum time to wait for a solved state and for the validators' votes, in milliseconds.
              * @default 5000
              */
@@ -556,14 +626,17 @@ export interface components {
             method?: components["schemas"]["MethodName"] | null;
             options?: components["schemas"]["Options"] | null;
             initial_guess?: components["schemas"]["Vector"] | null;
-            /** @description Has no effect. Accepted so that the response of `GET /api/v1/sessions/{id}/system` is a valid request. */
+            /**
+             * Format: int64
+             * @description Has no effect. Accepted so that the response of `GET /api/v1/sessions/{id}/system` is a valid request.
+             */
             system_version?: number | null;
             /** @description The same as the option `feeds`. */
             feeds?: components["schemas"]["FeedName"][] | null;
             /** @description The same as the option `cost_aggregation`. */
             cost_aggregation?: components["schemas"]["CostAggregation"] | null;
             flow_nexus?: components["schemas"]["FlowNexus"] | null;
-        } | unknown | unknown;
+        };
         /**
          * @description New outputs or limits for a live session. They are applied atomically.
          * @example {
@@ -593,7 +666,7 @@ export interface components {
             outputs?: components["schemas"]["Output"][] | null;
             /** @description Applied after `outputs`. */
             limits?: components["schemas"]["LimitUpdate"][] | null;
-        } | unknown | unknown;
+        };
         /**
          * @description Right-hand sides to solve for with a session's matrix.
          * @example {
@@ -646,7 +719,10 @@ export interface components {
                 outputs?: "all" | components["schemas"]["EdgeId"][];
                 /** @description Entries of `x`. */
                 entries?: components["schemas"]["Id"][];
-                /** @description The outputs that change most, or the entries of `x` if there are no outputs. */
+                /**
+                 * Format: int64
+                 * @description The outputs that change most, or the entries of `x` if there are no outputs.
+                 */
                 largest_moves?: number;
             }) | null;
         };
@@ -690,6 +766,7 @@ export interface components {
         SensitivitiesRequest: {
             output: components["schemas"]["EdgeId"];
             /**
+             * Format: int64
              * @description The length of each list of derivatives.
              * @default 10
              */
@@ -709,9 +786,12 @@ export interface components {
             node_id: string;
             /** @description Ed25519 public key, in hexadecimal. It is registered for all sessions of the tenant. Required if the server has a fixed list of agents. */
             public_key?: string | null;
-            /** @description The agent's time to live, in milliseconds. It overrides that of the session. */
+            /**
+             * Format: int64
+             * @description The agent's time to live, in milliseconds. It overrides that of the session.
+             */
             time_to_live_ms?: number | null;
-        } | unknown | unknown;
+        };
         /**
          * @description A system or the ID of a live session, and the entries of its solution to compute.
          * @example {
@@ -753,28 +833,39 @@ export interface components {
              * @description The target error bound for each requested entry of `x`, either relative to the entry or absolute. A plain number is relative.
              * @default 0.001
              */
-            accuracy?: (number | ({
+            accuracy?: (number | {
+                /** Format: double */
                 relative?: number;
+                /** Format: double */
                 absolute?: number;
-            } | unknown | unknown)) | null;
-            /** @description The probability with which each error bound must hold. If omitted, bounds are proven where possible. */
+            }) | null;
+            /**
+             * Format: double
+             * @description The probability with which each error bound must hold. If omitted, bounds are proven where possible.
+             */
             confidence?: number | null;
             /**
+             * Format: int64
              * @description Seed for the random walks, which are used only if `confidence` is set.
              * @default 0
              */
             seed?: number | null;
             /**
+             * Format: int64
              * @description Limit on the number of matrix and factor entries read or written. A full solve checks it only between steps.
              * @default 17179869184
              */
             max_touched_entries?: number | null;
             /**
+             * Format: int64
              * @description Time limit for computing the requested entries of `x`, in milliseconds. When it expires, the best estimates so far are returned.
              * @default 10000
              */
             time_budget_ms?: number | null;
-            /** @description Memory limit for factors and vectors, in bytes. By default, only the server's own limit applies. */
+            /**
+             * Format: int64
+             * @description Memory limit for factors and vectors, in bytes. By default, only the server's own limit applies.
+             */
             max_memory_bytes?: number | null;
             options?: components["schemas"]["EntriesOptions"] | null;
         };
@@ -786,28 +877,39 @@ export interface components {
              * @description The target error bound for each requested entry of `x`, either relative to the entry or absolute. A plain number is relative.
              * @default 0.001
              */
-            accuracy?: (number | ({
+            accuracy?: (number | {
+                /** Format: double */
                 relative?: number;
+                /** Format: double */
                 absolute?: number;
-            } | unknown | unknown)) | null;
-            /** @description The probability with which each error bound must hold. If omitted, bounds are proven where possible. */
+            }) | null;
+            /**
+             * Format: double
+             * @description The probability with which each error bound must hold. If omitted, bounds are proven where possible.
+             */
             confidence?: number | null;
             /**
+             * Format: int64
              * @description Seed for the random walks, which are used only if `confidence` is set.
              * @default 0
              */
             seed?: number | null;
             /**
+             * Format: int64
              * @description Limit on the number of matrix and factor entries read or written. A full solve checks it only between steps.
              * @default 17179869184
              */
             max_touched_entries?: number | null;
             /**
+             * Format: int64
              * @description Time limit for computing the requested entries of `x`, in milliseconds. When it expires, the best estimates so far are returned.
              * @default 10000
              */
             time_budget_ms?: number | null;
-            /** @description Memory limit for factors and vectors, in bytes. By default, only the server's own limit applies. */
+            /**
+             * Format: int64
+             * @description Memory limit for factors and vectors, in bytes. By default, only the server's own limit applies.
+             */
             max_memory_bytes?: number | null;
         };
         /** @description A system as uploaded files, and the entries of its solution to compute. */
@@ -865,7 +967,10 @@ export interface components {
         SolveRequestMessage: {
             /** @description A client-chosen ID that is echoed in the response. */
             request_id?: (string | number) | null;
-            /** @description A system version, for `subscribe`, `verify`, `cost_update` and `cost_report`. The request fails with `update-lost` if the update that produced this version was lost in a crash or failover. */
+            /**
+             * Format: int64
+             * @description A system version, for `subscribe`, `verify`, `cost_update` and `cost_report`. The request fails with `update-lost` if the update that produced this version was lost in a crash or failover.
+             */
             at_least?: number | null;
             /**
              * @description discriminator enum property added by openapi-typescript
@@ -889,18 +994,24 @@ export interface components {
             method?: components["schemas"]["MethodName"] | null;
             options?: components["schemas"]["Options"] | null;
             initial_guess?: components["schemas"]["Vector"] | null;
-            /** @description Has no effect. Accepted so that the response of `GET /api/v1/sessions/{id}/system` is a valid request. */
+            /**
+             * Format: int64
+             * @description Has no effect. Accepted so that the response of `GET /api/v1/sessions/{id}/system` is a valid request.
+             */
             system_version?: number | null;
             /** @description The same as the option `feeds`. */
             feeds?: components["schemas"]["FeedName"][] | null;
             /** @description The same as the option `cost_aggregation`. */
             cost_aggregation?: components["schemas"]["CostAggregation"] | null;
             flow_nexus?: components["schemas"]["FlowNexus"] | null;
-        } | unknown | unknown;
+        };
         SubscribeMessage: {
             /** @description A client-chosen ID that is echoed in the response. */
             request_id?: (string | number) | null;
-            /** @description A system version, for `subscribe`, `verify`, `cost_update` and `cost_report`. The request fails with `update-lost` if the update that produced this version was lost in a crash or failover. */
+            /**
+             * Format: int64
+             * @description A system version, for `subscribe`, `verify`, `cost_update` and `cost_report`. The request fails with `update-lost` if the update that produced this version was lost in a crash or failover.
+             */
             at_least?: number | null;
             /**
              * @description discriminator enum property added by openapi-typescript
@@ -908,7 +1019,10 @@ export interface components {
              */
             type: "subscribe";
             session_id: components["schemas"]["SessionName"];
-            /** @description Sequence number of the first frame to send. */
+            /**
+             * Format: int64
+             * @description Sequence number of the first frame to send.
+             */
             from_sequence?: number | null;
             /** @description The part of `x` to send, as in the options of a solve. */
             follow?: (string | components["schemas"]["Id"][]) | null;
@@ -917,6 +1031,7 @@ export interface components {
             /** @description Adds `outputs` frames: `limits` for each change of an output's state, or a list of outputs for their values after each solved state. */
             outputs?: ("limits" | components["schemas"]["Id"][]) | null;
             /**
+             * Format: double
              * @description With `outputs`: how far a violated output must be inside its limits to count as within them.
              * @default 0
              */
@@ -925,7 +1040,10 @@ export interface components {
         UnsubscribeMessage: {
             /** @description A client-chosen ID that is echoed in the response. */
             request_id?: (string | number) | null;
-            /** @description A system version, for `subscribe`, `verify`, `cost_update` and `cost_report`. The request fails with `update-lost` if the update that produced this version was lost in a crash or failover. */
+            /**
+             * Format: int64
+             * @description A system version, for `subscribe`, `verify`, `cost_update` and `cost_report`. The request fails with `update-lost` if the update that produced this version was lost in a crash or failover.
+             */
             at_least?: number | null;
             /**
              * @description discriminator enum property added by openapi-typescript
@@ -963,7 +1081,10 @@ export interface components {
         CostUpdateMessage: {
             /** @description A client-chosen ID that is echoed in the response. */
             request_id?: (string | number) | null;
-            /** @description A system version, for `subscribe`, `verify`, `cost_update` and `cost_report`. The request fails with `update-lost` if the update that produced this version was lost in a crash or failover. */
+            /**
+             * Format: int64
+             * @description A system version, for `subscribe`, `verify`, `cost_update` and `cost_report`. The request fails with `update-lost` if the update that produced this version was lost in a crash or failover.
+             */
             at_least?: number | null;
             /**
              * @description discriminator enum property added by openapi-typescript
@@ -978,10 +1099,13 @@ export interface components {
             timestamp?: (string | number) | null;
             /** @description The sender's name. Together with `sequence` or `update_id` it forms an idempotency key, so that a retried update is applied only once. */
             source_node?: string | null;
+            /** Format: int64 */
             sequence?: number | null;
             /** @description An ID for the update that is unique within `source_node`, for use as an idempotency key instead of `sequence`. */
             update_id?: string | null;
+            /** Format: int64 */
             propagation_depth?: number | null;
+            /** Format: double */
             computation_confidence?: number | null;
             /** @description Values to add to entries of `b`. They are applied before `b_updates`. */
             delta_costs?: components["schemas"]["SparseVector"] | null;
@@ -1008,12 +1132,15 @@ export interface components {
             /** @description The grounded nodes among `add_nodes`. */
             ground?: components["schemas"]["GroundedNode"][] | null;
             add_edges?: components["schemas"]["Edges"] | null;
-        } | unknown | unknown | unknown | unknown | unknown | unknown | unknown | unknown | unknown | unknown | unknown | unknown | unknown;
+        };
         /** @description An agent's current values for entries of `b`. The session merges the values of all agents. */
         CostReportMessage: {
             /** @description A client-chosen ID that is echoed in the response. */
             request_id?: (string | number) | null;
-            /** @description A system version, for `subscribe`, `verify`, `cost_update` and `cost_report`. The request fails with `update-lost` if the update that produced this version was lost in a crash or failover. */
+            /**
+             * Format: int64
+             * @description A system version, for `subscribe`, `verify`, `cost_update` and `cost_report`. The request fails with `update-lost` if the update that produced this version was lost in a crash or failover.
+             */
             at_least?: number | null;
             /**
              * @description discriminator enum property added by openapi-typescript
@@ -1029,15 +1156,24 @@ export interface components {
             local_costs?: components["schemas"]["SparseVector"] | null;
             /** @description Whether to withdraw all values that the agent has reported earlier. Without new values, the agent leaves the session. */
             withdraw?: boolean | null;
-            /** @description The weight of this agent's report when several agents' values for an entry of `b` are merged; 1 by default. */
+            /**
+             * Format: double
+             * @description The weight of this agent's report when several agents' values for an entry of `b` are merged; 1 by default.
+             */
             computation_confidence?: number | null;
-            /** @description The agent's own measurement of its network latency, in milliseconds. The session's status shows it. */
+            /**
+             * Format: double
+             * @description The agent's own measurement of its network latency, in milliseconds. The session's status shows it.
+             */
             network_latency?: number | null;
-            /** @description The agent's time to live from now on, in milliseconds. It overrides that of the session. */
+            /**
+             * Format: int64
+             * @description The agent's time to live from now on, in milliseconds. It overrides that of the session.
+             */
             time_to_live_ms?: number | null;
             /** @description Ed25519 signature of the report, in hexadecimal. Required if the server has a fixed list of agents. */
             signature?: string | null;
-        } | unknown | unknown;
+        };
         /**
          * @description A request to verify a session's `x` by recomputing rows of the residual `b − A x`: a random sample (the default), the given `rows`, or all rows (`exhaustive`).
          * @example {
@@ -1049,7 +1185,10 @@ export interface components {
         VerifyMessage: {
             /** @description A client-chosen ID that is echoed in the response. */
             request_id?: (string | number) | null;
-            /** @description A system version, for `subscribe`, `verify`, `cost_update` and `cost_report`. The request fails with `update-lost` if the update that produced this version was lost in a crash or failover. */
+            /**
+             * Format: int64
+             * @description A system version, for `subscribe`, `verify`, `cost_update` and `cost_report`. The request fails with `update-lost` if the update that produced this version was lost in a crash or failover.
+             */
             at_least?: number | null;
             /**
              * @description discriminator enum property added by openapi-typescript
@@ -1058,6 +1197,7 @@ export interface components {
             type: "verify";
             session_id: components["schemas"]["SessionName"];
             /**
+             * Format: int64
              * @description Number of probes. Each probe checks a random sample of up to 100 rows.
              * @default 10
              */
@@ -1073,6 +1213,7 @@ export interface components {
             /** @description A value that the validators include in the signed statement, which proves that the certificate is fresh. */
             nonce?: string | null;
             /**
+             * Format: int64
              * @description With `certificate`: the maximum time to wait for a solved state and for the validators' votes, in milliseconds.
              * @default 5000
              */
@@ -1086,7 +1227,10 @@ export interface components {
         CancelMessage: {
             /** @description A client-chosen ID that is echoed in the response. */
             request_id?: (string | number) | null;
-            /** @description A system version, for `subscribe`, `verify`, `cost_update` and `cost_report`. The request fails with `update-lost` if the update that produced this version was lost in a crash or failover. */
+            /**
+             * Format: int64
+             * @description A system version, for `subscribe`, `verify`, `cost_update` and `cost_report`. The request fails with `update-lost` if the update that produced this version was lost in a crash or failover.
+             */
             at_least?: number | null;
             /**
              * @description discriminator enum property added by openapi-typescript
@@ -1098,7 +1242,10 @@ export interface components {
         AuthorizeMessage: {
             /** @description A client-chosen ID that is echoed in the response. */
             request_id?: (string | number) | null;
-            /** @description A system version, for `subscribe`, `verify`, `cost_update` and `cost_report`. The request fails with `update-lost` if the update that produced this version was lost in a crash or failover. */
+            /**
+             * Format: int64
+             * @description A system version, for `subscribe`, `verify`, `cost_update` and `cost_report`. The request fails with `update-lost` if the update that produced this version was lost in a crash or failover.
+             */
             at_least?: number | null;
             /**
              * @description discriminator enum property added by openapi-typescript
@@ -1111,7 +1258,10 @@ export interface components {
         PingMessage: {
             /** @description A client-chosen ID that is echoed in the response. */
             request_id?: (string | number) | null;
-            /** @description A system version, for `subscribe`, `verify`, `cost_update` and `cost_report`. The request fails with `update-lost` if the update that produced this version was lost in a crash or failover. */
+            /**
+             * Format: int64
+             * @description A system version, for `subscribe`, `verify`, `cost_update` and `cost_report`. The request fails with `update-lost` if the update that produced this version was lost in a crash or failover.
+             */
             at_least?: number | null;
             /**
              * @description discriminator enum property added by openapi-typescript

@@ -17,6 +17,8 @@ const HANDLED: &[&str] = &[
     "exclusiveMaximum",
     "exclusiveMinimum",
     "format",
+    // With `not` and `then`, the document's form of an `anyOf` of required fields.
+    "if",
     "items",
     "maxItems",
     "maxLength",
@@ -24,9 +26,11 @@ const HANDLED: &[&str] = &[
     "minItems",
     "minLength",
     "minimum",
+    "not",
     "oneOf",
     "properties",
     "required",
+    "then",
     "type",
 ];
 
@@ -72,7 +76,9 @@ fn request_keywords() -> BTreeSet<&'static str> {
                 }
                 "properties" => pending.extend(fields(value).map(|(_, property)| property)),
                 "anyOf" | "oneOf" => pending.extend(value.as_array().unwrap()),
-                "additionalProperties" | "contentSchema" | "items" => pending.push(value),
+                "additionalProperties" | "contentSchema" | "if" | "items" | "not" | "then" => {
+                    pending.push(value)
+                }
                 _ => {}
             }
             keywords.insert(keyword.as_str());

@@ -58,7 +58,7 @@ pub(crate) const SOLVE_BLOCK: Endpoint = Endpoint {
             "The arrays `x` (n × k); `residual_norms`, `error_bounds` and `error_bound_kinds` \
              (length k); and the scalars `iterative` and `system_version`.",
         );
-        let version = json!({ "type": "integer", "minimum": 0 });
+        let version = json!({ "type": "integer", "format": "int64", "minimum": 0 });
         operation
             .named("solveBlock", Tag::Sessions, "Solve for other right-hand sides")
             .description(

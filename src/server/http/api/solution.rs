@@ -57,7 +57,8 @@ pub(crate) const GET_SOLUTION: Endpoint = Endpoint {
     handler: |route| route.to(solution),
     operation: |operation| {
         use ProblemKind::*;
-        let index = json!({ "type": "integer", "minimum": 0, "maximum": u32::MAX });
+        let index =
+            json!({ "type": "integer", "format": "int64", "minimum": 0, "maximum": u32::MAX });
         let index = json!({ "anyOf": [index, { "type": "string" }] });
         let labels = json!({
             "in": "query", "name": "labels", "schema": { "type": "string" },
@@ -75,7 +76,7 @@ pub(crate) const GET_SOLUTION: Endpoint = Endpoint {
                  the JSON response are sent as headers: `weir-settled`, `weir-settled-version`, \
                  `weir-residual-norm` and so on.",
         });
-        let version = json!({ "type": "integer", "minimum": 0 });
+        let version = json!({ "type": "integer", "format": "int64", "minimum": 0 });
         operation
             .named("getSolution", Tag::Sessions, "Get the solution")
             .description(

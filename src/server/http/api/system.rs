@@ -57,7 +57,7 @@ pub(crate) const GET_SYSTEM: Endpoint = Endpoint {
             "description": "A CSR matrix for `scipy.sparse.load_npz`, with the further arrays `b` \
                             and `system_version`.",
         });
-        let version = json!({ "type": "integer", "minimum": 0 });
+        let version = json!({ "type": "integer", "format": "int64", "minimum": 0 });
         operation
             .named("getSystem", Tag::Sessions, "Get the system")
             .description(

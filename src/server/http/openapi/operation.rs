@@ -167,7 +167,15 @@ impl<'c> Operation<'c> {
     pub fn body(mut self, media_type: &str, schema: Value) -> Self {
         use ProblemKind::*;
         self.json["requestBody"]["required"] = true.into();
-        self.json["requestBody"]["content"][media_type]["schema"] = schema;
+        let content = &mut self.json["requestBody"]["content"];
+        content[media_type]["schema"] = schema;
+        // Some client generators support only the first media type.
+        if let Some(content) = content.as_object_mut()
+            && let Some((name, json)) = content.shift_remove_entry("application/json")
+        {
+            content.shift_insert(0, name, json);
+        }
+
         self.problems(&[MalformedBody, InvalidRequest, UnsupportedMediaType, NotAcceptable])
             .problems(&[BodyTooLarge, BodyTimeout, Busy])
     }

@@ -194,7 +194,7 @@ fn merge(schema: &mut Object, other: &Object) {
 }
 
 /// Normalizes a request schema. Objects forbid additional properties. Integer ranges become explicit
-/// limits, which schema validators check, instead of formats, which they ignore.
+/// limits, because schema validators ignore formats.
 fn normalize_request(schema: &mut Schema) {
     normalize(schema);
     if schema.get("properties").is_some() {
@@ -203,13 +203,46 @@ fn normalize_request(schema: &mut Schema) {
     let maximum = match schema.get("format").and_then(Value::as_str) {
         Some("uint32") => Some(u64::from(u32::MAX)),
         Some("uint64" | "uint") => Some(u64::MAX),
-        Some("double") => None,
-        _ => return,
+        _ => None,
     };
-    schema.remove("format");
     if let Some(maximum) = maximum {
         schema.ensure_object().entry("maximum").or_insert(maximum.into());
     }
+    set_number_format(schema);
+    rewrite_required_alternatives(schema);
+}
+
+/// Gives a number the widest format of OpenAPI, which has no unsigned ones. Without a format, a
+/// generated client may round it to a 32-bit float or integer.
+fn set_number_format(schema: &mut Schema) {
+    let has_type = |name: &str| match schema.get("type") {
+        Some(Value::Array(types)) => types.iter().any(|listed| listed == name),
+        only => only.is_some_and(|only| only == name),
+    };
+    if has_type("number") {
+        schema.insert("format".into(), "double".into());
+    } else if has_type("integer") {
+        schema.insert("format".into(), "int64".into());
+    }
+}
+
+/// Rewrites "one of these fields is required" from `anyOf` to the equivalent `if` and `then`. Client
+/// generators take any `anyOf` for a union of types, and would drop the properties beside it.
+fn rewrite_required_alternatives(schema: &mut Schema) {
+    let is_requirement = |choice: &Value| {
+        choice.as_object().is_some_and(|keywords| keywords.keys().eq(["required"]))
+    };
+    let Some(Value::Array(choices)) = schema.get("anyOf") else { return };
+    let Some((first, others)) = choices.split_first() else { return };
+    if schema.get("properties").is_none() || !choices.iter().all(is_requirement) {
+        return;
+    }
+
+    let condition = json!({ "not": { "anyOf": others } });
+    let first = first.clone();
+    schema.remove("anyOf");
+    schema.insert("if".into(), condition);
+    schema.insert("then".into(), first);
 }
 
 /// Normalizes a response schema. Objects forbid additional properties, and optional fields are not
@@ -222,11 +255,7 @@ fn normalize_response(schema: &mut Schema) {
     if schema.get("properties").is_some() {
         schema.insert("additionalProperties".into(), false.into());
     }
-    // OpenAPI has no unsigned formats.
-    if schema.get("format").and_then(Value::as_str).is_some_and(|format| format.starts_with("uint"))
-    {
-        schema.insert("format".into(), "int64".into());
-    }
+    set_number_format(schema);
 }
 
 /// Rewrites each choice of strings as an `enum`, and removes line breaks and links from

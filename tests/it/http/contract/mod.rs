@@ -2,6 +2,7 @@
 
 mod browser;
 mod docs;
+mod generated_clients;
 mod openapi;
 mod request_errors;
 mod specification;
