@@ -11,6 +11,9 @@ use weir_protocol::solve::options::RequestOptions;
 use crate::server::{Head, Server};
 use crate::{Decode, LENGTH, peak_bytes};
 
+/// The name and the content of a part of a form.
+type FormPart = (&'static str, &'static [u8]);
+
 const EDGE: &[u8] = b"from,to,ohm\na,b,1\n";
 
 fn decode_network(edges: &[u8], injections: &[&[u8]]) {
@@ -57,7 +60,7 @@ fn hostile_files(header: &str, row: fn(&str) -> String) -> Vec<Vec<u8>> {
 #[test]
 fn tables_reserve_what_they_allocate() {
     let matrix = b"%%MatrixMarket matrix coordinate real general\n1 1 1\n1 1 1\n";
-    let kinds: [(&str, (&str, &[u8]), Decode, _); 3] = [
+    let kinds: [(&str, FormPart, Decode, _); 3] = [
         (
             "edges",
             ("inject", b"a=1"),
