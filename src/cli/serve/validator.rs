@@ -1,7 +1,9 @@
 //! The certificate flags of `weir serve`: the validator list and this node's signing key.
 
+use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Duration;
 
 use clap::Args;
 use weir_protocol::values::byte_size::parse_bytes;
@@ -11,6 +13,10 @@ use weir_runtime::keyring::{Keyring, Signer};
 use weir_runtime::ledger::Ledger;
 
 use crate::cli::keygen::{read_key, read_validators, with_path};
+
+/// How often, and after which pause, a locked ledger is opened again.
+const LOCK_RETRIES: usize = 30;
+const LOCK_PAUSE: Duration = Duration::from_millis(100);
 
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Certificates")]
@@ -62,11 +68,40 @@ impl ValidatorArguments {
             ))
         })?;
         let path = self.ledger.clone().unwrap_or_else(|| path.with_added_extension("ledger"));
-        let ledger = Ledger::open(&path).map_err(|error| {
+        #[expect(clippy::disallowed_methods, reason = "the node has not started yet")]
+        let pause = || std::thread::sleep(LOCK_PAUSE);
+        let ledger = open_ledger(&path, pause).map_err(|error| {
             with_path(&path)(format!(
                 "{error}; each validator needs its own --key and its own writable --ledger"
             ))
         })?;
         Ok(Arc::new(Signer::new(listed.name.clone(), key, ledger)))
+    }
+}
+
+/// Opens a ledger, and waits for a predecessor that still has it locked. The nodes of a `weir cluster` that
+/// was killed take a moment to notice that, and to exit.
+fn open_ledger(path: &Path, mut pause: impl FnMut()) -> io::Result<Ledger> {
+    for _ in 0..LOCK_RETRIES {
+        match Ledger::open(path) {
+            Err(error) if error.kind() == io::ErrorKind::WouldBlock => pause(),
+            result => return result,
+        }
+    }
+    Ledger::open(path)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn locked_ledger_opens_only_once_its_holder_has_exited() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let holder = std::fs::File::open(file.path()).unwrap();
+        holder.lock().unwrap();
+
+        assert!(open_ledger(file.path(), || {}).is_err());
+        assert!(open_ledger(file.path(), || holder.unlock().unwrap()).is_ok());
     }
 }

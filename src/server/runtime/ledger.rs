@@ -93,12 +93,14 @@ impl Ledger {
     /// Opens or creates the ledger file and locks it exclusively.
     ///
     /// # Errors
-    /// Fails if the file cannot be read or written, is corrupt, or is locked by another process.
+    /// Fails if the file cannot be read or written, or is corrupt. The kind is `WouldBlock` if another
+    /// process has locked it.
     pub fn open(path: &Path) -> io::Result<Self> {
         let file =
             File::options().read(true).write(true).create(true).truncate(false).open(path)?;
         file.try_lock().map_err(|_| {
-            io::Error::other("cannot lock the ledger; another server may be using it")
+            let reason = "cannot lock the ledger; another server may be using it";
+            io::Error::new(io::ErrorKind::WouldBlock, reason)
         })?;
 
         // The previous process may have crashed between its last write and the sync.
