@@ -1,12 +1,10 @@
 """Upgrades a cluster of three nodes under load, on Linux. Fails if an acknowledged update is lost or applied twice.
 
 If the old version supports a rolling upgrade, the nodes are replaced one at a time, and must serve requests
-throughout. Otherwise a new node must refuse to join them, and all are stopped first. WEIR_LEASE sets another
-lease than 3 s.
+throughout. Otherwise a new node must refuse to join them, and all are stopped first.
 """
 
 import argparse
-import os
 import random
 import shutil
 import signal
@@ -156,8 +154,6 @@ parser = argparse.ArgumentParser(prog="python -m tests.upgrade", description=__d
 parser.add_argument("old", type=absolute, help="the `weir` executable from which to upgrade")
 parser.add_argument("new", type=absolute, help="the `weir` executable to which to upgrade")
 options = parser.parse_args()
-# Unoptimized servers on a busy machine would lose the default lease, which the soak test covers.
-os.environ.setdefault("WEIR_LEASE", "3s")
 signal.signal(signal.SIGTERM, signal.default_int_handler)
 folder = Path(tempfile.mkdtemp(prefix="weir-upgrade-"))
 print(f"after a failure, the logs remain in {folder}", flush=True)
