@@ -220,8 +220,25 @@ pub(crate) fn limit_file_size(server: &Process, bytes: Option<u64>) {
     prlimit(Some(pid), Resource::Fsize, Rlimit { current: bytes.or(maximum), maximum }).unwrap();
 }
 
-/// Returns the peak resident memory of a process, in bytes.
-pub(crate) fn peak_bytes(pid: u32) -> u64 {
+/// Measures how far the peak resident memory of a process rises.
+pub(crate) struct MemoryPeak {
+    pid: u32,
+    start_bytes: u64,
+}
+
+impl MemoryPeak {
+    pub(crate) fn start(pid: u32) -> Self {
+        Self { pid, start_bytes: peak_bytes(pid) }
+    }
+
+    /// Returns the rise since the start, in bytes. The peak can also fall: Linux reports the larger
+    /// of the current size and a stored peak, which it updates from approximate counters.
+    pub(crate) fn growth(&self) -> u64 {
+        peak_bytes(self.pid).saturating_sub(self.start_bytes)
+    }
+}
+
+fn peak_bytes(pid: u32) -> u64 {
     let status = std::fs::read_to_string(format!("/proc/{pid}/status")).unwrap();
     // The line of the high-water mark has the form `VmHWM:   1234 kB`.
     let line = status.lines().find(|line| line.starts_with("VmHWM")).unwrap();

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use crate::support::http::client::{Response, get, post_json};
 use crate::support::http::owner::is_relayed;
-use crate::support::http::process::{Process, peak_bytes};
+use crate::support::http::process::{MemoryPeak, Process};
 
 const ROWS: usize = 740_000;
 
@@ -86,7 +86,7 @@ fn fifty_megabyte_body_is_read_in_bounded_memory_without_blocking_others() {
     let server = measured_server();
     let address = server.address;
     assert_eq!(get(address, "/api/v1/health").status, 200);
-    let before = peak_bytes(server.id());
+    let peak = MemoryPeak::start(server.id());
 
     let done = AtomicBool::new(false);
     let (sent, max_latency, health_checks) = std::thread::scope(|scope| {
@@ -122,7 +122,7 @@ fn fifty_megabyte_body_is_read_in_bounded_memory_without_blocking_others() {
         "health checks: {health_checks}, maximum latency: {max_latency:?}"
     );
 
-    let growth = peak_bytes(server.id()) - before;
+    let growth = peak.growth();
     eprintln!(
         "sent {sent} bytes, peak memory grew by {growth} bytes, health checks: {health_checks}, \
          maximum latency: {max_latency:?}"
@@ -147,12 +147,12 @@ fn dense_ones(rows: usize) -> String {
 fn densest_json_body_stays_within_the_memory_bound() {
     let server = measured_server();
     let body = dense_ones(2_000);
-    let before = peak_bytes(server.id());
+    let peak = MemoryPeak::start(server.id());
 
     let opened = post_json(server.address, "/api/v1/solve-stream", &body).frames().next().unwrap();
     assert_eq!(opened["analysis"]["nonzeros"], 4_000_000);
 
-    let growth = peak_bytes(server.id()) - before;
+    let growth = peak.growth();
     let sent = body.len() as u64;
     eprintln!("sent {sent} bytes, peak memory grew by {growth} bytes");
     // Each entry takes 2 bytes of text and 12 bytes in CSR form. Both are in memory at once, which
@@ -185,12 +185,12 @@ fn zeros_in_dense_rows_use_no_memory() {
         matrix.join(","),
         vec!["1"; rows].join(",")
     );
-    let before = peak_bytes(server.id());
+    let peak = MemoryPeak::start(server.id());
 
     let opened = post_json(server.address, "/api/v1/solve-stream", &body).frames().next().unwrap();
     assert_eq!(opened["analysis"]["nonzeros"], rows);
 
-    let growth = peak_bytes(server.id()) - before;
+    let growth = peak.growth();
     let sent = body.len() as u64;
     eprintln!("sent {sent} bytes, peak memory grew by {growth} bytes");
     // Storing the zeros would take 7 times the body size.

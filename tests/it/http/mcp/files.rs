@@ -8,7 +8,7 @@ use serde_json::json;
 
 use super::cancellation::{Wire, call};
 use crate::support::http::mcp::SOLVE;
-use crate::support::http::process::peak_bytes;
+use crate::support::http::process::MemoryPeak;
 
 fn gzip(bytes: &[u8]) -> Vec<u8> {
     let mut encoder = GzEncoder::new(vec![], Compression::fast());
@@ -28,7 +28,7 @@ fn compressed_file_that_exceeds_the_budget_is_rejected_before_it_is_loaded() {
     let mut wire = Wire::start_with(|command| {
         command.current_dir(&directory).env("WEIR_MAX_REQUEST_MEMORY", "64MiB")
     });
-    let before = peak_bytes(wire.lines.process.id());
+    let peak = MemoryPeak::start(wire.lines.process.id());
     for (tool, arguments, is_rejected) in [
         (SOLVE, json!({ "matrix_file": "large.npy.gz" }), true),
         (SOLVE, json!({ "matrix_file": "small.mtx.gz", "b_file": "large.npy.gz" }), true),
@@ -39,16 +39,16 @@ fn compressed_file_that_exceeds_the_budget_is_rejected_before_it_is_loaded() {
         assert_eq!(result["isError"], is_rejected, "{result}");
         assert_eq!(result.to_string().contains("--max-request-memory"), is_rejected, "{result}");
     }
-    let growth = peak_bytes(wire.lines.process.id()) - before;
+    let growth = peak.growth();
     assert!(growth < 64 << 20, "the peak grew by {growth} bytes");
 }
 
 #[test]
 fn message_that_exceeds_the_budget_is_rejected_before_it_is_parsed() {
     let mut wire = Wire::start_with(|command| command.env("WEIR_MAX_REQUEST_MEMORY", "16MiB"));
-    let before = peak_bytes(wire.lines.process.id());
+    let peak = MemoryPeak::start(wire.lines.process.id());
     let response = wire.request(call(1, SOLVE, json!({ "matrix": vec![[[1]]; 100_000] })));
-    let growth = peak_bytes(wire.lines.process.id()) - before;
+    let growth = peak.growth();
     assert!(growth < 16 << 20, "the peak grew by {growth} bytes");
     assert_eq!(response["error"]["code"], -32700);
     assert_eq!(wire.request(call(2, "list_sessions", json!({})))["result"]["isError"], false);

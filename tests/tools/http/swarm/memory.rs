@@ -10,7 +10,7 @@ use socket2::{Domain, Socket, Type};
 
 use crate::http::swarm::node::{LONG_LEASE, Node};
 use crate::support::http::client::Response;
-use crate::support::http::process::peak_bytes;
+use crate::support::http::process::MemoryPeak;
 use crate::support::http::systems::poisson;
 use crate::support::redis::Redis;
 
@@ -32,7 +32,7 @@ fn stalled_readers_stay_within_documented_relay_memory() {
     });
     let session = owner.open(&poisson(30, "jacobi", options));
     assert_eq!(relay.get(&session).status, 200);
-    let before = peak_bytes(relay.process.id());
+    let peak = MemoryPeak::start(relay.process.id());
     let request_line = format!("GET {session}/stream");
     let sockets: Vec<_> = (0..STREAMS)
         .map(|_| send_request(connect_with_small_buffer(relay.address), &request_line))
@@ -52,7 +52,7 @@ fn stalled_readers_stay_within_documented_relay_memory() {
         );
         assert_eq!(reader.frames().take(50).count(), 50);
         let is_full = owner.proxy().forwarded_bytes() - forwarded < 400 * STREAMS;
-        let bytes_per_stream = (peak_bytes(relay.process.id()) - before) / STREAMS;
+        let bytes_per_stream = peak.growth() / STREAMS;
         assert!(bytes_per_stream < MAX_STREAM_BYTES, "{bytes_per_stream} bytes per stream");
         if is_full {
             println!(

@@ -16,7 +16,7 @@ use weir_http::router::ALL_ROUTES_DOCUMENT;
 
 use crate::support::http::access::{ApiKey, access_yaml, problem_code};
 use crate::support::http::client::{Response, get, request};
-use crate::support::http::process::{Process, peak_bytes};
+use crate::support::http::process::{MemoryPeak, Process};
 use crate::support::http::request_memory::chains;
 use crate::support::http::websocket::client::masked;
 use crate::support::wait::eventually;
@@ -124,16 +124,10 @@ impl Server {
         (socket, text)
     }
 
-    /// Resets the peak memory of the process to its current size, and returns that.
-    fn reset_peak(&self) -> u64 {
+    /// Resets the peak memory of the process to its current size.
+    fn reset_peak(&self) -> MemoryPeak {
         std::fs::write(format!("/proc/{}/clear_refs", self.process.id()), "5").unwrap();
-        peak_bytes(self.process.id())
-    }
-
-    #[track_caller]
-    fn assert_within_budget(&self, before: u64, name: &str) {
-        let growth = peak_bytes(self.process.id()).saturating_sub(before);
-        assert!(growth <= BUDGET + MARGIN, "{name}: the peak grew by {} MiB", growth / MIB);
+        MemoryPeak::start(self.process.id())
     }
 
     /// Returns the router's endpoints and the MCP tools.
@@ -157,6 +151,12 @@ impl Server {
     }
 }
 
+#[track_caller]
+fn assert_within_budget(peak: &MemoryPeak, name: &str) {
+    let growth = peak.growth();
+    assert!(growth <= BUDGET + MARGIN, "{name}: the peak grew by {} MiB", growth / MIB);
+}
+
 #[test]
 fn every_endpoint_and_tool_stays_within_the_budget() {
     let server = Server::start(&chains());
@@ -168,19 +168,19 @@ fn every_endpoint_and_tool_stays_within_the_budget() {
 
     server.open("greedy", "star", &cases::star(1_000, 0.5));
     for case in &cases {
-        let before = server.reset_peak();
+        let peak = server.reset_peak();
         let (first, text) = eventually("the previous clients have released their memory", || {
             Some(server.stall(case)).filter(|(_, text)| {
                 !text.contains("retry when other") && !text.contains("/problems/busy")
             })
         });
-        server.assert_within_budget(before, &case.operation);
+        assert_within_budget(&peak, &case.operation);
         assert!(text.contains(case.expected), "{}: {text:.900}", case.operation);
 
         let mut stalled = vec![first];
         while stalled.len() < case.clients {
             stalled.push(server.stall(case).0);
-            server.assert_within_budget(before, &case.operation);
+            assert_within_budget(&peak, &case.operation);
         }
     }
 }
@@ -188,12 +188,12 @@ fn every_endpoint_and_tool_stays_within_the_budget() {
 #[test]
 fn what_if_is_charged_for_the_labels_of_its_islands() {
     let server = Server::start(&chains());
-    let before = server.reset_peak();
+    let peak = server.reset_peak();
     let body = json!({ "cases": cut_all_chains(256) }).to_string();
     let send = || server.send("greedy", "POST /api/v1/sessions/grid/what-if", &body);
     let mut lines = send().unchecked().frames();
     assert_eq!(lines.nth(1).unwrap()["island_count"], 20);
-    server.assert_within_budget(before, "what-if");
+    assert_within_budget(&peak, "what-if");
 
     let others = [send(), send()];
     assert_eq!((others[1].status, others[1].header("retry-after")), (503, Some("1")));
@@ -206,7 +206,7 @@ fn watches_of_links_leave_memory_for_their_tenant_and_tenants_for_each_other() {
     server.open("polite", "grid", &star);
     let path = "/api/v1/sessions/grid/stream?outputs=limits";
     let link = server.link();
-    let before = server.reset_peak();
+    let peak = server.reset_peak();
 
     let open_until_rejected = |watch: &dyn Fn() -> Response| {
         let watches = Vec::from_iter(
@@ -224,7 +224,7 @@ fn watches_of_links_leave_memory_for_their_tenant_and_tenants_for_each_other() {
     let frame =
         watch("polite").unchecked().frames().find(|frame| frame["type"] == "outputs").unwrap();
     assert_eq!(frame["outputs"].as_array().unwrap().len(), 3_000);
-    server.assert_within_budget(before, "watches");
+    assert_within_budget(&peak, "watches");
 
     drop((by_link, by_key));
     eventually("the memory is released", || (watch("greedy").status == 200).then_some(()));
@@ -282,7 +282,7 @@ fn outputs_of_a_network_with_an_island_build_no_large_factor() {
         "grid",
         &json!({ "edges": edges, "vector": vec![1; NODES as usize + 2] }),
     );
-    let before = server.reset_peak();
+    let peak = server.reset_peak();
 
     let ground_edge = 3 * NODES;
     let read = server
@@ -295,5 +295,5 @@ fn outputs_of_a_network_with_an_island_build_no_large_factor() {
         )
         .json();
     assert!((read["outputs"][0]["value"].as_f64().unwrap() - NODES as f64).abs() < 1e-3, "{read}");
-    server.assert_within_budget(before, "outputs");
+    assert_within_budget(&peak, "outputs");
 }

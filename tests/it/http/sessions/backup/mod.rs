@@ -24,7 +24,7 @@ use crate::support::http::backup::{
 };
 use crate::support::http::client::{Response, get, request};
 use crate::support::http::feeds::feed_names;
-use crate::support::http::process::{Process, peak_bytes};
+use crate::support::http::process::{MemoryPeak, Process};
 use crate::support::http::server::TestServer;
 use crate::support::http::systems::IDENTITY;
 
@@ -299,9 +299,9 @@ fn forged_session_stays_within_the_memory_that_it_reserves() {
         let forged =
             unnamed_grid(server.address).to_string().replace(&start, &(start.clone() + &items));
 
-        let before = peak_bytes(server.id());
+        let peak = MemoryPeak::start(server.id());
         assert_eq!(import_forged(server.address, &forged).status, 400);
-        let growth = peak_bytes(server.id()) - before;
+        let growth = peak.growth();
         let reserved = forged.len() as u64 + import_bytes(forged.as_bytes(), MAX_BYTES_PER_VALUE);
         assert!(growth < reserved, "{list}: {growth} of {reserved}");
     }
