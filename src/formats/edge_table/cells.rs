@@ -63,7 +63,7 @@ impl Cells<'_> {
         number.map(Some).ok_or_else(|| self.invalid(column, "a finite number or an empty cell"))
     }
 
-    fn text(&self, column: Option<usize>) -> Option<&str> {
+    pub(super) fn text(&self, column: Option<usize>) -> Option<&str> {
         Some(self.row.cell(column?)).filter(|cell| !cell.is_empty())
     }
 
@@ -77,33 +77,50 @@ impl Cells<'_> {
         }
     }
 
-    fn weight(&self, columns: &Columns, lines: f64) -> Result<f64, TableError> {
-        if let Some(length) = columns.length.filter(|_| self.text(columns.length).is_none()) {
-            return Err(self.invalid(length, "a length"));
+    /// Reads a positive number that must be there if the table has the `column`.
+    fn required_factor(&self, column: Option<usize>) -> Result<f64, TableError> {
+        match (column, self.text(column)) {
+            (Some(column), None) => Err(self.invalid(column, "a number above 0")),
+            _ => self.factor(column),
         }
+    }
+
+    /// Reads the conductance, resistance or reactance of one whole line.
+    pub(super) fn whole_value(&self, columns: &Columns) -> Result<f64, TableError> {
+        let value = self.mark.parse(self.row.cell(columns.value));
+        let value = value.ok_or_else(|| self.invalid_value(columns))?;
+        Ok(value * self.required_factor(columns.length)?)
+    }
+
+    fn weight(&self, columns: &Columns, lines: f64) -> Result<f64, TableError> {
         // MATPOWER gives a line the tap ratio 0.
         let is_line = self.number(columns.tap)? == Some(0.0);
         let tap = if is_line { 1.0 } else { self.factor(columns.tap)? };
-        let scale = lines / (tap * self.factor(columns.length)?);
+        let scale = lines * self.required_factor(columns.voltage.applied)?.powi(2) / tap;
 
-        let value = self.mark.parse(self.row.cell(columns.value));
-        let (weight, expected) = match columns.quantity {
-            Quantity::Conductance => (
-                value.filter(|value| *value >= 0.0).map(|value| scale * value),
-                "a conductance of 0 or more",
-            ),
-            Quantity::Resistance => (
-                value.filter(|value| *value > 0.0).map(|value| scale / value),
-                "a resistance above 0 (for a short circuit, give both nodes the same name)",
-            ),
-            Quantity::Reactance => (
-                value.map(|value| scale / value),
-                "a reactance other than 0 (for a short circuit, give both nodes the same name)",
-            ),
+        let value = self.whole_value(columns)?;
+        let weight = match columns.quantity {
+            Quantity::Conductance => (value >= 0.0).then_some(scale * value),
+            Quantity::Resistance => (value > 0.0).then_some(scale / value),
+            Quantity::Reactance => Some(scale / value),
         };
-        weight
-            .filter(|weight| weight.is_finite())
-            .ok_or_else(|| self.invalid(columns.value, expected))
+        weight.filter(|weight| weight.is_finite()).ok_or_else(|| self.invalid_value(columns))
+    }
+
+    fn invalid_value(&self, columns: &Columns) -> TableError {
+        let expected = match columns.quantity {
+            Quantity::Conductance => "a conductance of 0 or more",
+            Quantity::Resistance => {
+                "a resistance above 0 (for a short circuit, give both nodes the same name)"
+            }
+            Quantity::Reactance if self.header.has_column(&["xpueff"]) => {
+                "a reactance other than 0 (call `calculate_dependent_values()` before the export)"
+            }
+            Quantity::Reactance => {
+                "a reactance other than 0 (for a short circuit, give both nodes the same name)"
+            }
+        };
+        self.invalid(columns.value, expected)
     }
 
     fn limits(&self, columns: &Columns, lines: f64) -> Result<Limits, TableError> {

@@ -1,6 +1,7 @@
 //! What the columns of an edge table mean, in weir's own names and in those of MATPOWER, PyPSA and
 //! pandapower. The names here are [keys](column_key).
 
+use super::voltage::VoltageColumns;
 use crate::spelling::closest;
 use crate::table::{Row, Table, TableError, column_key};
 
@@ -29,8 +30,9 @@ const TAP: &[&str] = &["tap", "tapratio"];
 const SHIFT: &[&str] = &["shift", "phaseshift", "shiftdegree", "shiftdeg", "shiftangle"];
 /// Numbers of parallel lines of which it is unknown whether the weight includes them.
 const CIRCUITS: &[&str] = &["numparallel", "circuits", "parallellines"];
-/// The columns that PyPSA has for transformers, but not for lines.
-const PYPSA_TRANSFORMER: &[&str] = &["tapratio", "tapside", "tapposition", "phaseshift", "model"];
+/// The columns that PyPSA writes only if a table can have transformers.
+const PYPSA_TRANSFORMER: &[&str] =
+    &["tapratio", "tapside", "tapposition", "phaseshift", "model", "component"];
 
 /// The optional columns, each with the words by which other tables name it.
 const OPTIONAL_COLUMNS: [(&str, &[&str]); 8] = [
@@ -45,7 +47,7 @@ const OPTIONAL_COLUMNS: [(&str, &[&str]); 8] = [
 ];
 
 /// Columns of the grid tools that resemble an optional column, but change no DC power flow.
-const UNRELATED: [&str; 14] = [
+const UNRELATED: [&str; 16] = [
     "angmin",
     "angmax",
     "muangmin",
@@ -56,6 +58,8 @@ const UNRELATED: [&str; 14] = [
     "vangmax",
     "snommin",
     "snommax",
+    "phaseshiftmin",
+    "phaseshiftmax",
     "mulower",
     "muupper",
     "maxika",
@@ -78,6 +82,7 @@ pub(super) struct Columns {
     pub quantity: Quantity,
     /// Present if `value` is per kilometer.
     pub length: Option<usize>,
+    pub voltage: VoltageColumns,
     pub name: Option<usize>,
     pub offset: Option<usize>,
     pub min: Option<usize>,
@@ -123,14 +128,14 @@ impl Columns {
         let own = |name: &str| header.find_column(&format!("`{name}`"), &[&[name]]);
         let from = required(header.find_column("the first node", FROM)?)?;
         let to = required(header.find_column("the second node", TO)?)?;
-        let value = required(find_value(header)?)?;
+        let is_pypsa = column_key(header.cell(from)) == "bus0";
+        let mut value = required(find_value(header)?)?;
+        if is_pypsa && column_key(header.cell(value)) == "x" {
+            value = find_pypsa_reactance(header, value)?;
+        }
         let key = column_key(header.cell(value));
         let quantity = Quantity::of(&key);
 
-        let is_pypsa = column_key(header.cell(from)) == "bus0";
-        if is_pypsa && key == "x" {
-            reject_pypsa_transformers(header)?;
-        }
         // MATPOWER's `ratio` and `angle` are common words, which other tables use for other things.
         let in_grid = |keys: &'static [&'static str]| match quantity {
             Quantity::Reactance => keys,
@@ -142,6 +147,10 @@ impl Columns {
             value,
             quantity,
             length: find_length(header, &key)?,
+            voltage: match quantity {
+                Quantity::Reactance => VoltageColumns::find(header, value),
+                Quantity::Conductance | Quantity::Resistance => VoltageColumns::default(),
+            },
             name: own("name")?,
             offset: own("offset")?,
             min: own("min")?,
@@ -155,7 +164,7 @@ impl Columns {
             shift: header.find_column("the phase shift", &[SHIFT, in_grid(&["angle"])])?,
             // PyPSA uses `num_parallel` only for a line with a `type`.
             circuits: header.find_column("the number of lines", &[CIRCUITS])?.filter(|_| !is_pypsa),
-            line_type: own("type").ok().flatten().filter(|_| is_pypsa),
+            line_type: own("type").ok().flatten().filter(|_| is_pypsa && key != "xpu"),
         };
         columns.reject_misnamed(header)?;
         Ok(columns)
@@ -164,15 +173,16 @@ impl Columns {
     /// Returns the columns that hold numbers.
     pub(super) fn numeric(&self) -> Vec<usize> {
         let limits = [self.min, self.max, self.limit, self.limit_factor];
-        let factors = [self.length, self.tap, self.parallel, self.circuits];
-        let others = [Some(self.value), self.offset, self.shift];
+        let factors = [self.length, self.tap, self.parallel, self.circuits, self.voltage.applied];
+        let others = [Some(self.value), self.offset, self.shift, self.voltage.per_unit];
         limits.into_iter().chain(factors).chain(others).flatten().collect()
     }
 
-    /// Returns all columns that are read.
+    /// Returns the columns that determine the network.
     pub(super) fn used(&self) -> Vec<usize> {
         let texts = [self.name, self.status, self.outage, self.line_type];
-        texts.into_iter().flatten().chain(self.ends).chain(self.numeric()).collect()
+        let read = texts.into_iter().flatten().chain(self.ends).chain(self.numeric());
+        read.filter(|&column| Some(column) != self.voltage.per_unit).collect()
     }
 
     fn reject_misnamed(&self, header: &Row) -> Result<(), TableError> {
@@ -259,16 +269,17 @@ fn find_length(header: &Row, value_key: &str) -> Result<Option<usize>, TableErro
     length.map(Some).ok_or_else(|| TableError::unexpected(header.line, expected, "none"))
 }
 
-fn reject_pypsa_transformers(header: &Row) -> Result<(), TableError> {
-    match header.columns(PYPSA_TRANSFORMER).next() {
-        Some(column) if header.has_column(&["snom"]) => Err(TableError::Unsupported {
-            line: header.line,
-            column: header.cell(column).to_owned(),
-            reason: "the `x` of a PyPSA transformer is per unit of its own `s_nom`; replace `x` \
-                     with a column `reactance` on one base for all edges",
-        }),
-        _ => Ok(()),
-    }
+/// Replaces PyPSA's column `x` with `x_pu` if the table can have transformers, whose `x` is in
+/// another unit than that of lines.
+fn find_pypsa_reactance(header: &Row, x: usize) -> Result<usize, TableError> {
+    let transformer = header.columns(PYPSA_TRANSFORMER).next();
+    let Some(column) = transformer.filter(|_| header.has_column(&["snom"])) else { return Ok(x) };
+    header.columns(&["xpu"]).next().ok_or_else(|| TableError::Unsupported {
+        line: header.line,
+        column: header.cell(column).to_owned(),
+        reason: "the `x` of a PyPSA transformer is per unit of its own `s_nom`; call \
+                 `calculate_dependent_values()` before the export, which adds `x_pu`",
+    })
 }
 
 /// Returns the column among `missing` of which `name` is a misspelling, or has a synonym as a word.

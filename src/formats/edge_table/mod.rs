@@ -7,6 +7,7 @@ mod cells;
 mod columns;
 mod node_values;
 mod nodes;
+mod voltage;
 
 use std::path::Path;
 
@@ -14,6 +15,7 @@ use cells::Cells;
 use columns::Columns;
 pub use node_values::InjectionTable;
 use nodes::Nodes;
+use voltage::LevelCheck;
 use weir_solver::{Edge, Id, Network, NetworkDefinition};
 
 use crate::table::{self, TableError, column_key};
@@ -108,6 +110,7 @@ impl EdgeTable {
         let mut edges = vec![];
         let mut row_count = 0;
         let mut zero_limit_line = None;
+        let mut levels = LevelCheck::default();
         table.read_rows(header.line + 1, &columns.numeric(), |row, mark| {
             let cells = Cells { header, row, mark };
             row_count += 1;
@@ -124,7 +127,7 @@ impl EdgeTable {
             }
             let ends = columns.ends.map(|end| nodes.add(row.cell(end), row.line));
             edges.push((ends, cells.edge(&columns, row_count - 1)?));
-            Ok(())
+            levels.add(&cells, &columns.voltage, cells.whole_value(&columns)?)
         })?;
 
         let used = columns.used();

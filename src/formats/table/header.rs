@@ -12,13 +12,27 @@ const MAX_LISTED_COLUMNS: usize = 16;
 /// Returns the lowercase letters and digits of a name, without a plain unit: `frombus` for
 /// `From Bus`, `x` for `X [ohm]`, and `xohmkm` for `X [ohm/km]`.
 pub(crate) fn column_key(name: &str) -> String {
-    let key = |text: &str| text.to_lowercase().replace(|c: char| !c.is_alphanumeric(), "");
-    match name.split_once(['(', '[']) {
-        Some((quantity, unit)) if PLAIN_UNITS.contains(&&*key(unit)) => key(quantity),
+    match split_plain_unit(name) {
+        Some((quantity, _)) => letters(quantity),
         // A leading `%` is the comment mark of a MATPOWER header.
-        _ if name.trim_start_matches('%').contains('%') => key(name) + "percent",
-        _ => key(name),
+        None if name.trim_start_matches('%').contains('%') => letters(name) + "percent",
+        None => letters(name),
     }
+}
+
+/// Returns the plain unit that the [key](column_key) leaves out: `pu` for `X (p.u.)`.
+pub(crate) fn column_unit(name: &str) -> Option<String> {
+    split_plain_unit(name).map(|(_, unit)| unit)
+}
+
+fn split_plain_unit(name: &str) -> Option<(&str, String)> {
+    let (quantity, unit) = name.split_once(['(', '['])?;
+    let unit = letters(unit);
+    PLAIN_UNITS.contains(&&*unit).then_some((quantity, unit))
+}
+
+fn letters(text: &str) -> String {
+    text.to_lowercase().replace(|character: char| !character.is_alphanumeric(), "")
 }
 
 /// The methods of a row that is a header.

@@ -10,7 +10,7 @@ use std::borrow::Cow;
 
 pub use error::TableError;
 pub(crate) use error::{concealed, quoted};
-pub(crate) use header::column_key;
+pub(crate) use header::{column_key, column_unit};
 pub(crate) use numbers::{DecimalMark, MarkEvidence, is_number};
 pub use rows::{MAX_ROW_BYTES, count_line_ends};
 pub(crate) use rows::{Row, Rows};

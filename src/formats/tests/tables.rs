@@ -160,6 +160,10 @@ fn columns_give_the_weights_and_limits_of_a_dc_power_flow() {
         (matpower, &[("0", 2.0, None), ("2", -4.0, Some(9.0))][..]),
         (pandapower, &[("0", 2.0, None)]),
         (pypsa, &[("L", 2.0, Some(5.0))]),
+        ("from,to,x,kV\na,b,4,380\nb,c,2,380", &[("0", 0.25, None), ("1", 0.5, None)]),
+        ("from,to,X (pu),kV\na,b,4,380\nb,c,2,220", &[("0", 0.25, None), ("1", 0.5, None)]),
+        ("from,to,X (Ω),Un [kV]\na,b,4,20\nb,c,2,10", &[("0", 100.0, None), ("1", 50.0, None)]),
+        ("from,to,x,x_pu\na,b,4,0.33\nb,c,2,0.166", &[("0", 0.25, None), ("1", 0.5, None)]),
         ("from,to,resistance,reactance\na,b,1,4", &[("0", 0.25, None)]),
         ("from,to,weight,x,y,source,ratio\na,b,2,10,5,map,3", &[("0", 2.0, None)]),
         (
@@ -174,6 +178,29 @@ fn columns_give_the_weights_and_limits_of_a_dc_power_flow() {
         assert_eq!(Vec::from_iter(found), expected, "{text}");
     }
     assert_eq!(table("from,to,R,X\na,b,1,2").used_columns, "`from`, `to`, `X`");
+}
+
+/// The flows are those of `lpf()` in PyPSA, for 100 MW from `a` to `d`. The tables have a part of the
+/// columns that it writes.
+#[test]
+fn grid_with_two_voltage_levels_has_the_flows_of_pypsa() {
+    let branches =
+        "component,name,bus0,bus1,phase_shift,phase_shift_max,s_nom,tap_ratio,v_nom,x,x_pu
+        Line,L1,a,b,,,500,,380,30,0.0002077562326869806
+        Line,L2,c,d,,,300,,220,20,0.00041322314049586776
+        Transformer,T1,a,c,0,0,400,1,,0.1,0.00025
+        Transformer,T2,b,d,0,0,200,1.05,,0.12,0.0006";
+    // The transformers are in ohms at 380 kV.
+    let ohms = "from,to,x_ohm,voltage\na,b,30,380\nc,d,20,220\na,c,36.1,380\nb,d,90.972,380";
+    for text in [branches, ohms] {
+        let edges = edges(&table(text));
+        let path =
+            |[first, second]: [usize; 2]| 1.0 / edges[first].weight + 1.0 / edges[second].weight;
+        let flow_of_l1 = 100.0 * path([2, 1]) / (path([0, 3]) + path([2, 1]));
+        assert!((flow_of_l1 - 44.186_026).abs() < 1e-6, "{text}: {flow_of_l1}");
+        let angle_of_b = -flow_of_l1 / edges[0].weight;
+        assert!((angle_of_b + 0.009_18).abs() < 1e-6, "{text}: {angle_of_b}");
+    }
 }
 
 #[test]
@@ -203,6 +230,12 @@ fn unclear_table_is_refused_with_its_line_and_cause() {
         ("from,to,x,circuits\na,b,1,2\n", 2, "`parallel`"),
         ("bus0,bus1,x,type\na,b,1,Al/St\n", 2, "standard type"),
         ("bus0,bus1,x,s_nom,tap_ratio\na,b,1,9,1\n", 1, "transformer"),
+        ("component,bus0,bus1,x,s_nom\nTransformer,a,b,1,9\n", 1, "transformer"),
+        ("bus0,bus1,x,s_nom,model,x_pu,x_pu_eff\na,b,1,9,t,0,0\n", 2, "calculate_dependent"),
+        ("bus0,bus1,x,s_nom,x_pu\na,b,1,4,0.25\na,b,1,2,0.5\n", 3, "than in line 2"),
+        ("from,to,x,kV\na,b,1,380\nb,c,1,220\n", 3, "`220` differs from `380`"),
+        ("from,to,x_ohm,from_kv,to_kv\na,b,1,380,220\n", 2, "`220` differs from `380`"),
+        ("from,to,x_ohm,voltage\na,b,1,380\nb,c,1,\n", 3, "an empty cell in the column `voltage`"),
         ("from,to,ohm\n1,2.0,1\n2,3.0,1\n", 3, "`2` (line 3) and `2.0` (line 2)"),
     ] {
         assert_refused(EdgeTable::read(text.as_bytes()).err(), text, line, cause);
