@@ -88,7 +88,8 @@ pub(crate) fn read_key(path: &Path) -> Result<SigningKey, String> {
 }
 
 pub(crate) fn read_validators(path: &Path) -> Result<ValidatorSet, String> {
-    ValidatorSet::from_json(&fs::read(path).map_err(io_error_at(path))?).map_err(with_path(path))
+    let text = weir_formats::text::read_file(path).map_err(io_error_at(path))?;
+    ValidatorSet::from_json(text.as_bytes()).map_err(with_path(path))
 }
 
 /// Atomically replaces the file that lists the validators' names and public keys.

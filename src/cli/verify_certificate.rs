@@ -8,6 +8,7 @@ use clap::Args;
 use serde::Deserialize;
 use weir_formats::matrix_file::{MatrixFileError, read_b};
 use weir_formats::matrix_market::MatrixMarketError;
+use weir_formats::text;
 use weir_protocol::solve::{SolveRequest, invalid_system};
 use weir_protocol::verification::certificate::{Certificate, ReadError};
 use weir_protocol::verification::validators::ValidatorSet;
@@ -163,8 +164,8 @@ impl Inputs {
 
 /// Reads a certificate, or returns `None` if the file is a response with `"certified": false`.
 fn read_certificate(path: &Path) -> Result<Option<Certificate>, String> {
-    let text = fs::read(path).map_err(io_error_at(path))?;
-    match Certificate::from_json(&text) {
+    let text = text::read_file(path).map_err(io_error_at(path))?;
+    match Certificate::from_json(text.as_bytes()) {
         Err(ReadError::NotCertified) => Ok(None),
         Err(ReadError::Malformed(error)) => Err(with_path(path)(format!(
             "{error}; expected a certificate in JSON, as the server has sent it"
@@ -179,12 +180,12 @@ fn read_matrix(path: &Path) -> Result<CsrMatrix, String> {
         return Ok(matrix);
     }
 
-    let mut text = fs::read(path).map_err(io_error_at(path))?;
-    if text.trim_ascii_start().starts_with(b"[") {
+    let mut text = text::read_file(path).map_err(io_error_at(path))?;
+    if text.trim_start().starts_with('[') {
         // Wrap an array of rows in a request.
-        text = [br#"{"vector": [], "matrix": "#, &text[..], b"}"].concat();
+        text = format!(r#"{{"vector": [], "matrix": {text}}}"#);
     }
-    let matrix = SolveRequest::from_json(&text).and_then(|request| {
+    let matrix = SolveRequest::from_json(text.as_bytes()).and_then(|request| {
         let SolveRequest { rows, cols, arrays, pointers: locations, .. } = request;
         assemble(rows, cols, arrays).map_err(|errors| invalid_system(&locations, errors))
     });
@@ -203,19 +204,20 @@ fn read_vector(path: &Path, unknowns: usize) -> Result<Vec<f64>, String> {
     })
 }
 
-fn parse_vector(path: &Path, text: &[u8], unknowns: usize) -> Result<Vec<f64>, String> {
+fn parse_vector(path: &Path, file: &[u8], unknowns: usize) -> Result<Vec<f64>, String> {
     #[derive(Deserialize)]
     struct Solution {
         #[serde(alias = "vector")]
         x: Vec<f64>,
     }
-    match text.trim_ascii_start().first() {
-        Some(b'[') => serde_json::from_slice(text).map_err(with_path(path)),
-        Some(b'{') => serde_json::from_slice(text).map(|Solution { x }| x).map_err(with_path(path)),
-        _ => match read_b(text, unknowns) {
+    let text = text::decode(file);
+    match text.trim_start().chars().next() {
+        Some('[') => serde_json::from_str(&text).map_err(with_path(path)),
+        Some('{') => serde_json::from_str(&text).map(|Solution { x }| x).map_err(with_path(path)),
+        _ => match read_b(file, unknowns) {
             // A vector of the wrong length is a verification failure, not a read error.
             Err(MatrixFileError::Text(MatrixMarketError::BShape { rows, cols: 1, .. })) => {
-                read_b(text, rows).map_err(with_path(path))
+                read_b(file, rows).map_err(with_path(path))
             }
             read => read.map_err(with_path(path)),
         },

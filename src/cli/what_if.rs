@@ -215,8 +215,8 @@ impl WhatIfArguments {
 }
 
 fn read_json<T>(path: &Path, parse: fn(&[u8]) -> Result<T, Problem>) -> Result<T, String> {
-    let body = std::fs::read(path).map_err(|error| error.to_string());
-    body.and_then(|body| parse(&body).map_err(describe))
+    let body = weir_formats::text::read_file(path).map_err(|error| error.to_string());
+    body.and_then(|body| parse(body.as_bytes()).map_err(describe))
         .map_err(|error| format!("{}: {error}", path.display()))
 }
 

@@ -1,10 +1,12 @@
-//! Turns the bytes of a file that a person saved into text: a table, a YAML file or a key.
+//! Turns the bytes of a file that a person saved into text.
 
 use std::borrow::Cow;
+use std::io::{BufReader, Read};
 use std::path::Path;
 use std::{fs, io};
 
 use chardetng::{EncodingDetector, Iso2022JpDetection, Utf8Detection};
+use encoding_rs_io::{DecodeReaderBytes, DecodeReaderBytesBuilder};
 
 /// A Western European domain, which makes the detector prefer Windows-1252 to other legacy encodings.
 const WESTERN_DOMAIN: &[u8] = b"fr";
@@ -23,4 +25,12 @@ pub fn decode(bytes: &[u8]) -> Cow<'_, str> {
 /// Fails if the file cannot be read.
 pub fn read_file(path: impl AsRef<Path>) -> io::Result<String> {
     Ok(decode(&fs::read(path)?).into_owned())
+}
+
+pub(crate) type Reader<R> = BufReader<DecodeReaderBytes<R, Vec<u8>>>;
+
+/// Streams a file whose data is ASCII, and may be too large to [decode] at once. A byte order mark
+/// selects the encoding, and without one the bytes stay as they are.
+pub(crate) fn reader<R: Read>(input: R) -> Reader<R> {
+    BufReader::new(DecodeReaderBytesBuilder::new().build(input))
 }

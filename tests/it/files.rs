@@ -210,6 +210,7 @@ fn harwell_boeing_types_are_read_or_rejected_by_name() {
             "",
             "line 3: an elemental (unassembled) matrix is not supported; sum the element matrices",
         ),
+        ("RSA", " 4.0   0  30\n", "line 7, column 11: expected a number with a decimal point"),
         ("RSA", "", "too few values: expected 3, found 0"),
         ("RSA", " 4.0 1.0   x\n", "line 7, column 12: expected a number such as -1.5e3, found `x`"),
     ] {

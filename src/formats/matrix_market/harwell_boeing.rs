@@ -2,8 +2,8 @@
 //! columns with 1-based indices, laid out according to Fortran formats.
 //!
 //! Supports assembled real, integer and pattern (all ones) matrices. If the file has dense
-//! right-hand sides, the first is read. Numbers are taken literally: as in the NIST and SciPy
-//! readers, a format's scale factor and implied decimal point are ignored.
+//! right-hand sides, the first is read. Numbers are taken literally, as in the NIST and SciPy
+//! readers. A fixed-point number that Fortran would read otherwise is an error.
 
 use std::io::BufRead;
 
@@ -68,7 +68,7 @@ pub(super) fn read<R: BufRead>(
         entries.add_entry(symmetry, (row, col as u32, value), line)
     };
     if let Some(format) = formats.values {
-        read_numbers(lines, format, "values", count, |line| consume(line.real()?, line))?;
+        read_numbers(lines, format, "values", count, |line| consume(format.real(line)?, line))?;
     } else {
         for _ in 0..count {
             consume(1.0, &lines.line())?;
@@ -127,7 +127,10 @@ fn read_header<R: BufRead>(
     let formats = SectionFormats {
         pointers: formats[0],
         indices: formats[1],
-        values: has_values.then(|| formats[2]),
+        values: has_values.then(|| FortranFormat {
+            implies_point: formats[2].implies_point && field == Field::Real,
+            ..formats[2]
+        }),
         b: has_b.then(|| formats[formats.len() - 1]),
     };
 
@@ -216,7 +219,7 @@ fn read_b<R: BufRead>(
 ) -> Result<Vec<f64>, MatrixMarketError> {
     let mut b = vec![];
     read_numbers(lines, format, "right-hand side values", rows, |line| {
-        b.push(line.real()?);
+        b.push(format.real(line)?);
         Ok(())
     })?;
     Ok(b)
@@ -228,7 +231,7 @@ fn read_b<R: BufRead>(
 /// narrower fields than it declares.
 fn read_numbers<R: BufRead>(
     lines: &mut LineReader<R>,
-    FortranFormat { per_line, width }: FortranFormat,
+    FortranFormat { per_line, width, .. }: FortranFormat,
     quantity: &'static str,
     count: usize,
     mut consume: impl FnMut(&mut Line<'_>) -> Result<(), MatrixMarketError>,
@@ -257,9 +260,22 @@ fn read_numbers<R: BufRead>(
 struct FortranFormat {
     per_line: usize,
     width: usize,
+    /// Whether the last digits of a field without a point are decimals, as in `F8.2`.
+    implies_point: bool,
 }
 
 impl FortranFormat {
+    /// Parses the next token as a real number. In the format `F8.2`, Fortran reads `200` as 2.00,
+    /// and other readers as 200, so that is an error.
+    fn real(self, line: &mut Line<'_>) -> Result<f64, MatrixMarketError> {
+        let value = line.real()?;
+        if self.implies_point && value != 0.0 && !line.last_token().contains(&b'.') {
+            let expected = "a number with a decimal point, because the `F` format implies one";
+            return Err(line.syntax_error(expected.to_owned()));
+        }
+        Ok(value)
+    }
+
     /// Parses all parenthesized formats on a line.
     fn parse_all(line: &Line<'_>) -> Option<Vec<Self>> {
         let text: String = line.tokens().flatten().map(|&byte| char::from(byte)).collect();
@@ -283,9 +299,12 @@ impl FortranFormat {
         if scale.parse::<i8>().ok()? != 0 && letter == "F" {
             return None;
         }
-        let width = rest[letter.len()..].split('.').next()?.parse().ok()?;
+        let size = &rest[letter.len()..];
+        let (width, decimals) = size.split_once('.').unwrap_or((size, "0"));
+        let width = width.parse().ok()?;
+        let implies_point = letter == "F" && decimals != "0";
         let per_line = if repeat.is_empty() { 1 } else { repeat.parse().ok()? };
-        (width > 0 && per_line > 0).then_some(Self { per_line, width })
+        (width > 0 && per_line > 0).then_some(Self { per_line, width, implies_point })
     }
 }
 
@@ -304,11 +323,8 @@ mod tests {
             ("1P5E16.8", 5, 16),
             ("2ES24.15", 2, 24),
         ] {
-            assert_eq!(
-                FortranFormat::parse(text),
-                Some(FortranFormat { per_line, width }),
-                "{text}"
-            );
+            let format = FortranFormat::parse(text).unwrap();
+            assert_eq!((format.per_line, format.width), (per_line, width), "{text}");
         }
         for text in ["", "8", "0I8", "4I0", "2X,4I8", "4(E20.12", "1P,4F8.2", "*"] {
             assert_eq!(FortranFormat::parse(text), None, "{text}");

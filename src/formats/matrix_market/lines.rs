@@ -3,20 +3,18 @@
 use std::io::{self, BufRead, Read};
 
 use super::MatrixMarketError;
-use crate::signatures;
+use crate::{signatures, text};
 
 /// Maximum line length. The standard allows 1,024 characters, but comments are sometimes longer.
 const MAX_LINE_BYTES: usize = 1 << 16;
-/// The UTF-8 byte order mark, which some Windows programs write.
-const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
 /// Maximum number of characters of an unexpected token to show in an error.
 const MAX_FOUND_CHARS: usize = 40;
 
 /// Returns an error if `first_line` identifies an unsupported file format.
 fn reject_other_formats(first_line: &[u8]) -> Result<(), MatrixMarketError> {
-    // Binary data must not be quoted in an error message. UTF-16 has NULs too.
-    let hint = "use a NumPy file, or a Matrix Market or Harwell-Boeing file in UTF-8";
-    let binary = first_line.contains(&0).then_some(("a binary file or UTF-16 text", hint));
+    // Binary data must not be quoted in an error message.
+    let hint = "use a NumPy file, or a Matrix Market or Harwell-Boeing file";
+    let binary = first_line.contains(&0).then_some(("a binary file", hint));
     match signatures::recognize(first_line).or(binary) {
         Some((found, hint)) => Err(MatrixMarketError::WrongFormat { found, hint }),
         None => Ok(()),
@@ -25,7 +23,7 @@ fn reject_other_formats(first_line: &[u8]) -> Result<(), MatrixMarketError> {
 
 /// A line reader that reuses one buffer.
 pub(super) struct LineReader<R> {
-    input: R,
+    input: text::Reader<R>,
     buffer: Vec<u8>,
     line_number: usize,
     /// Whether the buffered line has been peeked but not consumed.
@@ -34,6 +32,7 @@ pub(super) struct LineReader<R> {
 
 impl<R: BufRead> LineReader<R> {
     pub(crate) fn new(input: R) -> Self {
+        let input = text::reader(input);
         Self { input, buffer: Vec::with_capacity(128), line_number: 0, peeked: false }
     }
 
@@ -59,9 +58,6 @@ impl<R: BufRead> LineReader<R> {
         self.line_number += 1;
 
         if self.line_number == 1 {
-            if self.buffer.starts_with(BYTE_ORDER_MARK) {
-                self.buffer.drain(..BYTE_ORDER_MARK.len());
-            }
             reject_other_formats(&self.buffer)?;
         }
 
@@ -355,9 +351,13 @@ impl<'a> Line<'a> {
         self.token_start == self.pos
     }
 
+    pub(crate) fn last_token(&self) -> &'a [u8] {
+        &self.bytes[self.token_start..self.pos]
+    }
+
     /// Formats the last token for an error message.
     fn describe_token(&self) -> String {
-        match &self.bytes[self.token_start..self.pos] {
+        match self.last_token() {
             [] => "the end of the line".to_owned(),
             token => {
                 let text = String::from_utf8_lossy(token);

@@ -213,6 +213,18 @@ fn skips_byte_order_mark() {
 }
 
 #[test]
+fn reads_utf16() {
+    let text = format!("\u{feff}{GENERAL}% Süd\r\n2 1 2\r\n1 1 7\r\n2 1 -0.5\r\n");
+    for encode in [u16::to_le_bytes, u16::to_be_bytes] {
+        let file = Vec::from_iter(text.encode_utf16().flat_map(encode));
+        assert_eq!(read_b(&file[..], 2).unwrap(), [7.0, -0.5]);
+        let [found, expected] = [&file[..], text.as_bytes()]
+            .map(|file| read_matrix(file, ReadLimits::default()).unwrap());
+        assert_eq!(found, expected);
+    }
+}
+
+#[test]
 fn mirrored_entries_are_deduplicated_and_must_agree() {
     let symmetric = "%%MatrixMarket matrix coordinate real symmetric\n";
     let skew = "%%MatrixMarket matrix coordinate real skew-symmetric\n";
@@ -243,7 +255,6 @@ fn other_file_formats_are_rejected_with_a_hint() {
         (&b"MATLAB 5.0 MAT-file, Platform: GLNXA64"[..], "MATLAB", "loadmat"),
         (b"\x7fELF\x02\x01\x01\0\0", "binary file", "Matrix Market"),
         (b"\x89HDF\r\n\x1a\n", "HDF5", "mmwrite"),
-        (b"\xff\xfe%\0M\0a\0t\0r\0i\0x\0M\0a\0r\0k\0e\0t\0", "UTF-16", "UTF-8"),
         (b"<!DOCTYPE html>\n<html>", "web page", "download"),
         (b"{\"matrix\": [[1]], \"vector\": [1]}", "JSON", "application/json"),
         (&tar, "tar archive", "tar xf"),
