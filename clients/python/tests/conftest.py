@@ -1,5 +1,6 @@
 """Fixtures for servers and backends."""
 
+import os
 import signal
 import socket
 import subprocess
@@ -18,6 +19,14 @@ def pytest_collection_modifyitems(items: list[pytest.Function]) -> None:
     for item in items:
         if {"server_process", "redis"} & set(item.fixturenames):
             item.add_marker(pytest.mark.server)
+
+
+@pytest.fixture(autouse=True)
+def no_proxy_variables(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Hides the proxy settings of the machine."""
+    for name in list(os.environ):
+        if name.lower().endswith("_proxy"):
+            monkeypatch.delenv(name)
 
 
 @pytest.fixture

@@ -72,6 +72,10 @@ def test_aio_is_imported_on_first_use() -> None:
     subprocess.run([sys.executable, "-c", program], check=True)
 
 
+def test_the_http_library_is_not_imported_with_the_package() -> None:
+    subprocess.run([sys.executable, "-c", "import sys, weir; assert 'urllib3' not in sys.modules"], check=True)
+
+
 def test_frameworks_are_not_imported_with_the_package() -> None:
     program = "import sys, weir; assert not {'jax', 'torch', 'weir.jax', 'weir.torch'} & sys.modules.keys()"
     subprocess.run([sys.executable, "-c", program], check=True)

@@ -7,7 +7,10 @@ import signal
 import subprocess
 import sys
 import threading
+import zipfile
 from collections.abc import Callable
+from contextlib import suppress
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -18,6 +21,7 @@ from scipy import sparse
 import weir
 from helpers import Backend, get_json, wait_until
 from sweep import sample_or_full
+from weir._remote.npy import npz
 
 LAPLACIAN = sparse.diags_array([-1.0, 2.0, -1.0], offsets=[-1, 0, 1], shape=(20_000, 20_000))
 
@@ -61,17 +65,35 @@ def test_ctrl_c_interrupts_a_read_and_closes_the_live_system(server: weir.server
     wait_until(lambda: get_json(server.url, "status")["sessions"] == [])
 
 
+def press_ctrl_c_after(delay: float, action: Callable[[], Any]) -> None:
+    """Run `action`, and return once a SIGINT that is sent after `delay` seconds has raised KeyboardInterrupt.
+
+    The exception need not arrive here: Python discards it if it is raised in a finalizer, such as that of a response.
+    """
+    signals = []
+
+    def interrupt(number: int, _: Any) -> None:
+        signals.append(number)
+        raise KeyboardInterrupt
+
+    timer = threading.Timer(delay, os.kill, [os.getpid(), signal.SIGINT])
+    previous = signal.signal(signal.SIGINT, interrupt)
+    try:
+        with suppress(KeyboardInterrupt):
+            timer.start()
+            action()
+            timer.join()
+            wait_until(lambda: signals)
+    finally:
+        signal.signal(signal.SIGINT, previous)
+
+
 @pytest.mark.posix
 def test_interrupted_update_is_applied_at_most_once(backend: Backend) -> None:
     with backend.live(LAPLACIAN, np.zeros(20_000)) as system:
         for number in range(20):
             # The signal arrives at a different point of the update each time.
-            timer = threading.Timer(0.0005 * number, lambda: os.kill(os.getpid(), signal.SIGINT))
-            with pytest.raises(KeyboardInterrupt):
-                timer.start()
-                system.add(number, 1.0)
-                timer.join()
-                signal.pause()
+            press_ctrl_c_after(0.0005 * number, partial(system.add, number, 1.0))
         applied = LAPLACIAN @ system.x
         assert set(np.round(applied[:20], 3)) <= {0.0, 1.0}
         # Whichever updates were applied, a later update must find the same differences as the solver.
@@ -125,15 +147,25 @@ def test_update_is_atomic_under_ctrl_c(backend: Backend) -> None:
     assert seen == {(1, 1), (0.5, 0.5)}
 
 
+@pytest.mark.filterwarnings("ignore::pytest.PytestUnraisableExceptionWarning")
+def test_ctrl_c_while_writing_an_archive_is_not_replaced_by_another_error(monkeypatch: pytest.MonkeyPatch) -> None:
+    open_member = zipfile.ZipFile.open
+    members = []
+
+    def open_and_interrupt(*args: Any, **kwargs: Any) -> None:
+        members.append(open_member(*args, **kwargs))
+        raise KeyboardInterrupt
+
+    monkeypatch.setattr(zipfile.ZipFile, "open", open_and_interrupt)
+    with pytest.raises(KeyboardInterrupt):
+        npz({"b": np.ones(2)})
+    members.pop().close()
+
+
 def test_ctrl_c_while_opening_leaks_no_session(server: weir.server.Server) -> None:
     server.live(np.eye(2), [1, 1]).close()
     for number in range(100):
-        timer = threading.Timer(2e-5 * number, lambda: os.kill(os.getpid(), signal.SIGINT))
-        with pytest.raises(KeyboardInterrupt):
-            timer.start()
-            server.live(np.eye(2), [1, 1])
-            timer.join()
-            signal.pause()
+        press_ctrl_c_after(2e-5 * number, lambda: server.live(np.eye(2), [1, 1]))
     gc.collect()
     wait_until(lambda: get_json(server.url, "status")["sessions"] == [])
 

@@ -22,7 +22,8 @@ import weir
 from helpers import ChangingGrid, assert_states_reach, get_json, only_session, wait_until
 from test_restarts import SharedServer, shared_server  # noqa: F401
 from weir import aio
-from weir._remote import http as remote_http
+from weir._remote.connection import Connection, Response
+from weir._remote.http import ConnectionLost
 
 pytestmark = pytest.mark.server
 
@@ -206,15 +207,15 @@ def test_replacement_is_applied_once_if_its_acknowledgement_is_lost(
 ) -> None:
     system = remote.live(np.eye(2), [1, 1], name="grid")
     other = weir.server.Server(remote.url).open("grid")
-    request = remote_http.Connection.request
+    request = Connection.request
 
     def lose_acknowledgement(*args: Any) -> None:
         monkeypatch.undo()
         request(*args).read()
         other.add(2, 1)
-        raise remote_http.ConnectionLost("the acknowledgement was lost")
+        raise ConnectionLost("the acknowledgement was lost")
 
-    monkeypatch.setattr(remote_http.Connection, "request", lose_acknowledgement)
+    monkeypatch.setattr(Connection, "request", lose_acknowledgement)
     system.replace(A, b)
     assert_holds(system, A, b + [0, 0, 1])
 
@@ -290,7 +291,7 @@ def test_any_end_reason_hides_the_last_solution(remote: weir.server.Server, monk
     request = remote.request
     request_json = remote.request_json
 
-    def with_end_reason(*args: Any, **kwargs: Any) -> remote_http.Response:
+    def with_end_reason(*args: Any, **kwargs: Any) -> Response:
         response = request(*args, **kwargs)
         response.headers["weir-end-reason"] = "corrupted"
         return response

@@ -236,7 +236,7 @@ ERRORS_BY_STATUS = {
 """Exception classes for responses without a problem document, such as those of a proxy."""
 
 
-def error_from_response(status: int, body: bytes | bytearray) -> WeirError:
+def error_from_response(status: int, body: bytes) -> WeirError:
     """Return the exception for an unsuccessful response."""
     try:
         problem = json.loads(body)

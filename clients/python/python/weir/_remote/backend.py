@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import io
 import math
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from contextlib import AbstractContextManager
 from dataclasses import dataclass
 from functools import partial
@@ -299,9 +299,9 @@ class RemoteBackend:
         return self._read().residual_norm
 
     def solve(self, B: Vector, x0: Vector | None, transposed: bool) -> Vector:
-        def request(session: str, version: int) -> bytes | bytearray:
+        def request(session: str, version: int) -> bytes:
             target = f"sessions/{session}/solve?transposed={int(transposed)}&at_least={version}"
-            return self._session.server.request("POST", target, npz({"b": B}), NPZ, NPZ).read()
+            return self._session.server.request("POST", target, [npz({"b": B})], NPZ, NPZ).read()
 
         with np.load(io.BytesIO(self._session.execute(request))) as result:
             X: Vector = result["x"]
@@ -437,7 +437,7 @@ class RemoteBackend:
         latest = self._latest = self._session.execute(partial(self._fetch, update_count))
         return latest
 
-    def _poll(self, query: str, session: str, version: int) -> tuple[Vector, dict[str, str]]:
+    def _poll(self, query: str, session: str, version: int) -> tuple[Vector, Mapping[str, str]]:
         """Long-poll once for the solution of the current version or a later one. Return `x` and the headers."""
         target = f"sessions/{session}/solution?settled=0&at_least={version}&wait_ms={WAIT_MS}{query}"
         response = self._session.server.request("GET", target, accept="application/octet-stream")
@@ -449,7 +449,7 @@ class RemoteBackend:
             raise missed_updates_error()
         return x, headers
 
-    def _wait_for_solution(self, query: str, session: str, version: int) -> tuple[Vector, dict[str, str]]:
+    def _wait_for_solution(self, query: str, session: str, version: int) -> tuple[Vector, Mapping[str, str]]:
         """Like `_poll`, but wait until the system is solved, and raise if it cannot be."""
         x, headers = self._poll(query, session, version)
         while headers["weir-settled"] != "true":
@@ -485,7 +485,7 @@ class RemoteBackend:
             raise error
 
 
-def _error_bound(headers: dict[str, str]) -> tuple[float, str]:
+def _error_bound(headers: Mapping[str, str]) -> tuple[float, str]:
     return float(headers.get("weir-error-bound", "inf")), headers.get("weir-error-bound-kind", "none")
 
 

@@ -28,10 +28,12 @@ from weir._errors import (
     warn,
 )
 from weir._fork import reset_after_fork
-from weir._remote.http import Address, Buffer, Connection, ConnectionLost, KeyRefreshed, Response
+from weir._remote.http import Address, ConnectionLost, KeyRefreshed
 
 if TYPE_CHECKING:
     import ssl
+
+    from weir._remote.connection import Connection, Response
 
 T = TypeVar("T")
 Key = str | Callable[[], str]
@@ -90,13 +92,16 @@ class Client:
 
     def connect(self) -> Connection:
         """Open a dedicated connection for a long-running request."""
+        # Imported here, because a program without a server should not wait for urllib3 to load.
+        from weir._remote.connection import Connection
+
         return Connection(self.address())
 
     def request(
         self,
         method: str,
         target: str,
-        body: Sequence[Buffer] = (),
+        body: Sequence[bytes] = (),
         content_type: str = "",
         accept: str = "*/*",
         via: Connection | None = None,
@@ -129,7 +134,7 @@ class Client:
                 self._wait_for_quota(error, deadline)
 
         response_type = response.headers.get("content-type", "none")
-        if response.status != 204 and accept not in ("*/*", response_type.partition(";")[0]):
+        if response.status != 204 and accept not in ("*/*", response_type.partition(";")[0].lower()):
             self.close_connection()
             raise ServerError(
                 f"expected a response of content type {accept} from {self.url}, found {response_type}",
@@ -185,7 +190,7 @@ class Client:
             self._address = Address(self._address.url, self._key_provider(), self._address.context)
         return self._address.key != rejected.key
 
-    def open_session(self, body: Sequence[Buffer], content_type: str) -> str:
+    def open_session(self, body: Sequence[bytes], content_type: str) -> str:
         """Open a session and return its ID. If the call is interrupted, the session is deleted."""
         if not self._has_cleaner:
             weakref.finalize(self, self._abandoned.put, None).atexit = False
@@ -305,7 +310,6 @@ class Client:
         self._is_closed = True
         self.disconnect()
         for connection in list(self._connections.values()):
-            connection.interrupt()
             connection.close()
 
     def disconnect(self) -> None:

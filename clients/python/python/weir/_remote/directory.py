@@ -14,7 +14,6 @@ from weir._errors import PermissionDenied, ServerBusy, SessionGone, SessionNotFo
 from weir._live.outputs import Document
 from weir._remote.backend import RemoteLive
 from weir._remote.client import Client
-from weir._remote.http import Buffer
 from weir._remote.local_copy import LocalCopy
 from weir._remote.messages import BasicStatus, ListedSession, SessionPage, parse_time
 from weir._remote.session import INTERRUPTIONS, UNKNOWN_SIZE, Session, delete_if_exists, raise_if_ended
@@ -81,7 +80,7 @@ def create(
 
 def _encode_network(
     A: CompressedMatrix | None, b: Vector, x0: Vector | None, options: Options, definition: Document
-) -> tuple[list[Buffer], str]:
+) -> tuple[list[bytes], str]:
     """Like `encode_system`, but as JSON, the only format that has labels, edges and outputs."""
     request = definition | {"vector": b.tolist(), "options": options}
     if A is not None:

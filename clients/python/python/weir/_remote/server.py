@@ -257,8 +257,9 @@ def connect(
     Parameters
     ----------
     url : str
-        HTTP or HTTPS URL of the server, optionally with a path, such as ``"http://weir.example:3000"``. All requests go
-        to this URL: proxy settings are ignored and redirects are not followed.
+        HTTP or HTTPS URL of the server, optionally with a path, such as ``"http://weir.example:3000"``. Redirects are
+        not followed. ``HTTP_PROXY``, ``HTTPS_PROXY``, ``ALL_PROXY`` and ``NO_PROXY`` apply, unless the host is
+        ``localhost`` or a loopback address.
     key : str or callable, optional
         An API key created by ``weir key``, a token, or a function without arguments that returns the current one. The
         function is called immediately, and again when the server stops accepting the token. Operations in progress
@@ -286,8 +287,12 @@ def connect(
     try:
         # Without retries, so that a mistyped URL fails immediately.
         server.request_json("GET", "status")
-    except (ServerBusy, PermissionDenied, QuotaExceeded):
-        pass  # The server is reachable.
+    except (ServerBusy, PermissionDenied, QuotaExceeded) as error:
+        # The server is reachable, unless the response is a proxy's own, such as 502 for a host that it cannot find.
+        address = server.address()
+        if address.proxy and not address.uses_tls and not error.reason:
+            hint = "check the URL in weir.connect, or add its host to NO_PROXY to connect directly"
+            raise ServerError(f"cannot connect to {address.route}: {error}", "unreachable", hint) from error
     except ConnectionLost as error:
         hint = "check that the server is running, and the scheme, host and port of the URL in weir.connect"
         raise ServerError(str(error), "unreachable", hint) from error

@@ -7,30 +7,34 @@ import math
 import uuid
 from collections.abc import Iterable, Iterator
 from functools import partial
+from typing import TYPE_CHECKING
 
 from weir._arrays import CompressedMatrix, Vector
 from weir._errors import Problem, SessionGone, SolveError, error_from_problem
 from weir._remote.client import Client
-from weir._remote.http import Buffer, ConnectionLost, Response
+from weir._remote.http import ConnectionLost
 from weir._remote.messages import EndFrame, Frame, MethodInUse, SolutionResponse
 from weir._remote.npy import npy, npz, sparse_arrays
 from weir._solve import LIMIT_HINTS, Options, Solution, Undetermined, accuracy_warnings
+
+if TYPE_CHECKING:
+    from weir._remote.connection import Response
 
 LINGER_MS = 5_000
 """How long a solve continues after its token has expired, so that the client can reconnect with a new one."""
 
 
-def encode_system(A: CompressedMatrix, b: Vector, x0: Vector | None, options: Options) -> tuple[list[Buffer], str]:
+def encode_system(A: CompressedMatrix, b: Vector, x0: Vector | None, options: Options) -> tuple[list[bytes], str]:
     """Encode a system as a multipart form, and return the body and its content type. `A` must be CSR or CSC."""
     matrix = npz(sparse_arrays(A))
     boundary = uuid.uuid4().hex
-    parts: dict[str, list[Buffer]] = {"matrix": matrix, "vector": npy(b), "options": [json.dumps(options).encode()]}
+    parts = {"matrix": matrix, "vector": npy(b), "options": json.dumps(options).encode()}
     if x0 is not None:
         parts["initial_guess"] = npy(x0)
-    body: list[Buffer] = []
+    body: list[bytes] = []
     for name, content in parts.items():
         body.append(f'--{boundary}\r\ncontent-disposition: form-data; name="{name}"\r\n\r\n'.encode())
-        body += [*content, b"\r\n"]
+        body += [content, b"\r\n"]
     return [*body, f"--{boundary}--\r\n".encode()], f"multipart/form-data; boundary={boundary}"
 
 

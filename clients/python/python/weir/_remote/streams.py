@@ -7,7 +7,7 @@ import math
 import threading
 from collections.abc import Generator, Iterator
 from dataclasses import replace
-from typing import Generic, TypeVar
+from typing import TYPE_CHECKING, Generic, TypeVar
 
 import numpy as np
 
@@ -16,9 +16,12 @@ from weir._errors import Closed
 from weir._live.names import Id
 from weir._live.states import State
 from weir._remote.feeds import missed_updates_error
-from weir._remote.http import Connection, ConnectionLost, Response
+from weir._remote.http import ConnectionLost
 from weir._remote.messages import ErrorBound, ErrorFrame, Frame, StateFrame, parse_time
 from weir._remote.session import Session, raise_if_ended
+
+if TYPE_CHECKING:
+    from weir._remote.connection import Connection, Response
 
 T = TypeVar("T")
 

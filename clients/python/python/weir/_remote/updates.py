@@ -10,7 +10,6 @@ import numpy as np
 
 from weir._arrays import Array, CompressedMatrix, Coords, Vector
 from weir._live.outputs import Document
-from weir._remote.http import Buffer
 from weir._remote.npy import NPZ, npz, sparse_arrays
 
 
@@ -51,12 +50,12 @@ class Update:
             return len(json.dumps(self.document))
         return sum(array.nbytes for array in self.arrays.values())
 
-    def request(self, source: str, at_least: int) -> tuple[str, str, Sequence[Buffer], str]:
+    def request(self, source: str, at_least: int) -> tuple[str, str, Sequence[bytes], str]:
         """Return the HTTP method, the target relative to the session, the body and its content type."""
         query = f"at_least={at_least}&source_node={source}&sequence={self.sequence}"
         if self.document is None:
             method, resource = ("PUT", "system") if self.is_replacement else ("POST", "costs")
-            return method, f"{resource}?{query}", npz(self.arrays), NPZ
+            return method, f"{resource}?{query}", [npz(self.arrays)], NPZ
         if "outputs" in self.document:
             return "PUT", f"outputs?{query}", [json.dumps(self.document).encode()], "application/json"
         update = self.document | {"source_node": source, "sequence": self.sequence}
