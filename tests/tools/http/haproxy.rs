@@ -17,8 +17,15 @@ pub(crate) struct Haproxy {
 
 impl Haproxy {
     pub(crate) fn start(upstream: SocketAddr) -> Self {
-        let manual = include_str!("../../../docs/operations/tls.md");
-        let block = manual.split("```haproxy\n").nth(1).unwrap().split("```").next().unwrap();
+        Self::with_config(upstream, manual_config())
+    }
+
+    /// Starts a proxy that forwards update streams over HTTP/1.1, like all other requests.
+    pub(crate) fn without_http2(upstream: SocketAddr) -> Self {
+        Self::with_config(upstream, &manual_config().replace("use_backend", "# use_backend"))
+    }
+
+    fn with_config(upstream: SocketAddr, block: &str) -> Self {
         let address = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
         let text = block
             .replace("127.0.0.1:3000", &upstream.to_string())
@@ -39,4 +46,9 @@ impl Haproxy {
         });
         Self { address, _process: Process::from_child(child), _config: config }
     }
+}
+
+fn manual_config() -> &'static str {
+    let manual = include_str!("../../../docs/operations/tls.md");
+    manual.split("```haproxy\n").nth(1).unwrap().split("```").next().unwrap()
 }

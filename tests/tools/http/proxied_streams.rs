@@ -35,7 +35,7 @@ fn update_chunk() -> String {
 /// Opens an update stream of unknown length, and sends one update.
 fn open_update_stream(proxy: SocketAddr, prefix: &str) -> (TcpStream, Response) {
     let mut socket = TcpStream::connect(proxy).unwrap();
-    socket.set_read_timeout(Some(Duration::from_secs(50))).unwrap();
+    socket.set_read_timeout(Some(Duration::from_secs(120))).unwrap();
     let head = format!(
         "POST {prefix}{SESSION}/costs HTTP/1.1\r\nhost: {proxy}\r\n\
          content-type: application/x-ndjson\r\ntransfer-encoding: chunked\r\n\r\n"
@@ -121,8 +121,8 @@ fn haproxy_carries_streams_through_backpressure() {
     check_subscriptions(haproxy.address);
 }
 
-#[test]
-fn stream_that_nginx_stops_forwarding_ends_with_a_hint() {
+/// Returns when the stream has ended, which takes the pause that the server allows behind nginx.
+fn check_stall_behind_nginx_over_http1() {
     let server = start_server(&[]);
     let config = manual_block(0).replace("grpc_pass 127.0.0.1:3000;", "");
     let nginx = Nginx::with_config(&[server.address], &config);
@@ -134,6 +134,24 @@ fn stream_that_nginx_stops_forwarding_ends_with_a_hint() {
     assert!(end["problem"]["hint"].as_str().unwrap().contains("grpc_pass"), "{end}");
     let solution = get(server.address, &format!("{SESSION}/solution")).json();
     assert_eq!(solution["x"][0].as_f64(), end["accepted"].as_f64());
+}
+
+#[test]
+fn pause_after_a_burst_over_http1_ends_a_stream_behind_nginx_but_not_haproxy() {
+    let server = start_server(&[]);
+    let haproxy = Haproxy::without_http2(server.address);
+    let (mut socket, response) = open_update_stream(haproxy.address, "");
+    let chunk = update_chunk();
+    let (line_start, line_end) = chunk.split_at(100);
+    socket.write_all((chunk.repeat(100) + line_start).as_bytes()).unwrap();
+    let mut responses = response.frames();
+    assert_eq!(responses.nth(100).unwrap()["status"], "accepted");
+
+    check_stall_behind_nginx_over_http1();
+
+    socket.write_all(format!("{line_end}0\r\n\r\n").as_bytes()).unwrap();
+    let end = json!({ "type": "end", "accepted": 102, "duplicates": 0, "rejected": 0 });
+    assert_eq!(responses.last().unwrap(), end);
 }
 
 #[test]

@@ -29,7 +29,7 @@ use crate::access::{Access, StreamPermit};
 use crate::api::costs::delivery::{count_outcomes, deliver};
 use crate::api::costs::params::{AckMode, CostParams};
 use crate::api::costs::pending_updates::{CompletedUpdate, PendingUpdates};
-use crate::api::costs::proxy_stall::{PROXY_STALL_TIMEOUT, ProxyStallDetector, proxy_stalled};
+use crate::api::costs::proxy_stall::{PauseLimit, proxy_stalled};
 use crate::middleware::unread_body::{LINGER, discard_body};
 use crate::request::body::BodyMeter;
 use crate::request::decoder::MAX_INLINE_DECODE_BYTES;
@@ -61,8 +61,8 @@ pub(crate) fn handle_ndjson(
     permit: Option<StreamPermit>,
 ) -> HttpResponse {
     let connection = request.conn_data::<Connection>().cloned();
-    let proxy_stall = ProxyStallDetector::for_request(request);
-    let body = start(payload.into_inner(), access, params, permit, connection, proxy_stall);
+    let pause_limit = PauseLimit::for_request(request, access.decoder.idle_timeout());
+    let body = start(payload.into_inner(), access, params, permit, connection, pause_limit);
     HttpResponse::Ok()
         .content_type("application/x-ndjson")
         .insert_header(("cache-control", "no-store, no-transform"))
@@ -88,7 +88,7 @@ fn start(
     params: CostParams,
     permit: Option<StreamPermit>,
     connection: Option<Connection>,
-    proxy_stall: Option<ProxyStallDetector>,
+    pause_limit: Option<PauseLimit>,
 ) -> impl Stream<Item = Bytes> {
     let (acknowledgements, receiver) = mpsc::channel(1);
     let cost_stream = CostStream {
@@ -97,7 +97,7 @@ fn start(
         memory: access.node.reservation(Purpose::Input),
         unread: Bytes::new(),
         idle: Box::pin(access.clock.sleep(IDLE_TIMEOUT)),
-        proxy_stall,
+        pause_limit,
         access,
         params,
         payload,
@@ -138,7 +138,7 @@ struct CostStream {
     waited: Duration,
     /// Expires no later than the idle timeout. It is extended only then, not for each update.
     idle: Pin<Box<Sleep>>,
-    proxy_stall: Option<ProxyStallDetector>,
+    pause_limit: Option<PauseLimit>,
     pending: PendingUpdates,
     /// Covers the pending updates until their acknowledgements are sent.
     memory: Reservation,
@@ -164,8 +164,9 @@ enum Event {
     /// The client has sent nothing on its update stream for `IDLE_TIMEOUT`, so the stream is
     /// closed.
     Idle,
-    /// The proxy has stopped forwarding the request body, so the stream is closed.
-    ProxyStalled,
+    /// The client has sent nothing for this time, which is its [`PauseLimit`], so the stream is
+    /// closed.
+    ProxyStalled(Duration),
     /// The credential of the update stream's caller has expired, was revoked or has different
     /// permissions, so the stream must end.
     AccessRevoked(Problem),
@@ -240,7 +241,7 @@ impl CostStream {
                     }
                 }
                 Event::AccessRevoked(problem) => return self.drain_and_fail(problem).await,
-                Event::ProxyStalled => return Ok(Some(proxy_stalled())),
+                Event::ProxyStalled(timeout) => return Ok(Some(proxy_stalled(timeout))),
                 Event::Idle => {
                     let detail = format!(
                         "no data received for {} s; open a new stream to send more updates",
@@ -290,15 +291,12 @@ impl CostStream {
         let idle = &mut self.idle;
 
         let buffered = self.buffer.buffered_bytes();
-        let may_be_stalled = is_idle
-            && can_read
-            && self.proxy_stall.as_ref().is_some_and(|detector| detector.is_suspect(buffered));
-        let timeout = if may_be_stalled {
-            idle.set(clock.sleep(PROXY_STALL_TIMEOUT));
-            PROXY_STALL_TIMEOUT
-        } else {
-            IDLE_TIMEOUT
-        };
+        let pause_limit = self.pause_limit.as_ref().filter(|_| is_idle && can_read);
+        let stall_timeout = pause_limit.and_then(|limit| limit.timeout(buffered));
+        if let Some(timeout) = stall_timeout {
+            idle.set(clock.sleep(timeout));
+        }
+        let timeout = stall_timeout.unwrap_or(IDLE_TIMEOUT);
 
         let mut completed = pin!(self.pending.wait_for_batch());
         let unread = &mut self.unread;
@@ -320,8 +318,9 @@ impl CostStream {
             }
             while is_idle && idle.as_mut().poll(context).is_ready() {
                 match timeout.saturating_sub(clock.now().since(started)) {
-                    Duration::ZERO if may_be_stalled => return Poll::Ready(Event::ProxyStalled),
-                    Duration::ZERO => return Poll::Ready(Event::Idle),
+                    Duration::ZERO => {
+                        return Poll::Ready(stall_timeout.map_or(Event::Idle, Event::ProxyStalled));
+                    }
                     remaining => idle.set(clock.sleep(remaining)),
                 }
             }
@@ -410,8 +409,8 @@ impl CostStream {
         }
 
         let bytes_received = chunk.map_or(0, <[u8]>::len);
-        if let Some(detector) = &mut self.proxy_stall {
-            detector.record(bytes_received, self.waited);
+        if let Some(limit) = &mut self.pause_limit {
+            limit.record(bytes_received, self.waited);
         }
         self.meter_incomplete_line(bytes_received)
     }

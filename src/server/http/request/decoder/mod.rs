@@ -335,6 +335,11 @@ impl RequestDecoder {
         self.pools.limits.max_bytes
     }
 
+    /// Returns the time without data after which a body is rejected.
+    pub(crate) fn idle_timeout(&self) -> Duration {
+        self.pools.limits.idle_timeout
+    }
+
     /// Creates a meter that enforces the size limit, minimum data rate and memory budget for one
     /// NDJSON line or WebSocket message.
     pub(crate) fn new_meter(&self) -> BodyMeter {

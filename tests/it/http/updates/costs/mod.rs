@@ -2,6 +2,7 @@
 
 mod entries;
 mod live;
+mod pauses;
 mod storms;
 mod verify;
 
