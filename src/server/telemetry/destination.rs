@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use awc::Client;
-use awc::http::Uri;
+use awc::http::header::{HeaderValue, RETRY_AFTER};
+use awc::http::{StatusCode, Uri};
 use bytes::Bytes;
 use percent_encoding::percent_decode_str;
 use prometheus::IntCounter;
@@ -49,6 +50,15 @@ pub enum InvalidUrl {
     Syntax,
 }
 
+/// Why a post has failed.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum PostError {
+    #[error("{0}")]
+    NoResponse(String),
+    #[error("the response was {status}")]
+    Rejected { status: StatusCode, retry_after: Option<HeaderValue> },
+}
+
 impl Destination {
     /// Parses `url`, and appends the `endpoint` path unless the URL already ends with it. With an empty
     /// `endpoint`, the path of the URL is used as it is.
@@ -92,12 +102,12 @@ impl Destination {
     /// Posts `body`. Must run on an actix thread.
     ///
     /// # Errors
-    /// Describes the failure, unless the response is a success and arrives within 5 s.
-    pub async fn post<'h>(
+    /// Fails unless the response is a success and arrives within 5 s.
+    pub(crate) async fn post<'h>(
         &self,
         headers: impl IntoIterator<Item = (&'h str, &'h [u8])>,
         body: Bytes,
-    ) -> Result<(), String> {
+    ) -> Result<(), PostError> {
         thread_local! {
             static CLIENT: Client = http_client::build(TIMEOUT);
         }
@@ -109,11 +119,13 @@ impl Destination {
             request = request.basic_auth(user, password);
         }
 
-        let response = request.send_body(body).await.map_err(|error| describe_error(&error))?;
+        let response = request.send_body(body).await;
+        let response = response.map_err(|error| PostError::NoResponse(describe_error(&error)))?;
         let status = response.status();
+        let retry_after = response.headers().get(RETRY_AFTER).cloned();
         // Reading the body lets the connection be reused.
         let _ = response.timeout(TIMEOUT).body().await;
-        if status.is_success() { Ok(()) } else { Err(format!("the response was {status}")) }
+        if status.is_success() { Ok(()) } else { Err(PostError::Rejected { status, retry_after }) }
     }
 }
 
@@ -144,7 +156,7 @@ impl OutageLog {
         &mut self,
         payload: &str,
         destination: &Destination,
-        result: &Result<(), String>,
+        result: &Result<(), PostError>,
     ) {
         let was_failing = self.is_failing;
         let url = destination.url();

@@ -4,7 +4,7 @@
 //! therefore pass around only [`SpanIds`], and need no tracer.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::{Duration, SystemTime};
 
 use opentelemetry::propagation::{Extractor, TextMapPropagator};
@@ -13,18 +13,19 @@ use opentelemetry::trace::{
 };
 use opentelemetry::{InstrumentationScope, KeyValue};
 use opentelemetry_http::{Bytes, HttpClient, HttpError, Request, Response};
-use opentelemetry_otlp::{RetryPolicy, SpanExporter, WithExportConfig, WithHttpConfig};
+use opentelemetry_otlp::{SpanExporter, WithExportConfig, WithHttpConfig};
 use opentelemetry_sdk::Resource;
 use opentelemetry_sdk::propagation::TraceContextPropagator;
 use opentelemetry_sdk::resource::EnvResourceDetector;
 use opentelemetry_sdk::trace::{SpanData, SpanExporter as _};
+use prometheus::IntCounter;
 use tokio::sync::Notify;
 use weir_runtime::clock::Clock;
 use weir_runtime::event::{Event, ServedRequest};
 use weir_runtime::measurement::Measurement;
 use weir_runtime::origin::{Scope, SpanIds};
 
-use crate::destination::{Delivery, Destination, OutageLog};
+use crate::destination::{Delivery, Destination, OutageLog, PostError};
 use crate::lock::lock;
 
 /// Maximum number of spans that are queued or being sent.
@@ -86,6 +87,8 @@ pub(crate) fn child_span(parent: SpanIds) -> SpanIds {
 /// The OTLP exporter, before it is started.
 pub struct TraceExporter {
     exporter: SpanExporter,
+    /// Shared with the exporter's [`Client`].
+    failures: Arc<OnceLock<IntCounter>>,
     service_name: Option<String>,
 }
 
@@ -97,19 +100,23 @@ impl TraceExporter {
     /// # Errors
     /// Describes why the OpenTelemetry library rejects the configuration.
     pub fn new(destination: Destination, service_name: Option<String>) -> Result<Self, String> {
+        let endpoint = destination.url().to_string();
+        let failures = Arc::default();
+        let client =
+            Client { destination, outages: Arc::default(), failures: Arc::clone(&failures) };
         let exporter = SpanExporter::builder()
             .with_http()
-            .with_endpoint(destination.url().to_string())
-            .with_http_client(Client { destination, outages: Arc::default() })
-            // The exporter would wait for a retry by blocking the thread.
-            .with_retry_policy(RetryPolicy::disabled())
+            .with_endpoint(endpoint)
+            .with_http_client(client)
             .build();
-        Ok(Self { exporter: exporter.map_err(|error| error.to_string())?, service_name })
+        Ok(Self { exporter: exporter.map_err(|error| error.to_string())?, failures, service_name })
     }
 
     /// Spawns the task that sends spans on the current thread.
     pub(crate) fn start(self, instance: String, clock: &Clock, delivery: Delivery) -> Arc<Traces> {
-        let Self { mut exporter, service_name } = self;
+        let Self { mut exporter, failures, service_name } = self;
+        failures.get_or_init(|| delivery.failures.clone());
+
         // Later attributes replace earlier ones.
         let resource = Resource::builder()
             .with_service_name("weir")
@@ -168,7 +175,6 @@ impl Traces {
             while !spans.is_empty() {
                 let count = spans.len().min(BATCH_SIZE);
                 if exporter.export(spans.drain(..count).collect()).await.is_err() {
-                    self.delivery.failures.inc();
                     self.delivery.dropped.inc_by(count as u64);
                 }
                 self.pending.fetch_sub(count, Ordering::Relaxed);
@@ -248,17 +254,20 @@ fn new_span(name: String, span_kind: SpanKind, ids: SpanIds, elapsed: Duration) 
     }
 }
 
-/// Lets the exporter use the HTTP client that the server already has.
+/// Lets the exporter use the HTTP client that the server already has. The exporter calls it once per
+/// attempt, and decides from the status and `Retry-After` whether and when to retry.
 #[derive(Debug, Clone)]
 struct Client {
     destination: Destination,
     outages: Arc<Mutex<OutageLog>>,
+    /// Counts the failed attempts. The metrics exist only once the exporter is started.
+    failures: Arc<OnceLock<IntCounter>>,
 }
 
 #[async_trait::async_trait]
 impl HttpClient for Client {
     async fn send_bytes(&self, request: Request<Bytes>) -> Result<Response<Bytes>, HttpError> {
-        let Self { destination, outages } = self.clone();
+        let Self { destination, outages, .. } = self.clone();
         // The trait requires a future that is `Send`, which a task's handle is.
         let posted = actix_rt::spawn(async move {
             let headers =
@@ -267,7 +276,20 @@ impl HttpClient for Client {
             lock(&outages).record("spans", &destination, &result);
             result
         });
-        posted.await??;
-        Ok(Response::new(Bytes::new()))
+        let Err(error) = posted.await? else { return Ok(Response::new(Bytes::new())) };
+
+        if let Some(failures) = self.failures.get() {
+            failures.inc();
+        }
+        match error {
+            PostError::NoResponse(_) => Err(error.into()),
+            PostError::Rejected { status, retry_after } => {
+                let mut response = Response::builder().status(status.as_u16());
+                if let Some(delay) = retry_after {
+                    response = response.header("retry-after", delay.as_bytes());
+                }
+                Ok(response.body(Bytes::new())?)
+            }
+        }
     }
 }
