@@ -3,7 +3,8 @@
 //! Only root can start processes under other accounts. For any other user, these tests check only
 //! that the user's own account is served.
 
-use std::fs::File;
+use std::fs::{self, File, Permissions};
+use std::os::unix::fs::{PermissionsExt, chown};
 use std::os::unix::process::CommandExt;
 use std::process::Command;
 
@@ -56,6 +57,21 @@ fn server_serves_only_its_own_account_and_root() {
         assert_eq!(status(STRANGER, &url("/mcp"), &["--json", "{}"]), 403);
         assert_eq!(["/health", "/livez"].map(|path| status(STRANGER, &url(path), &[])), [200, 200]);
     }
+}
+
+#[test]
+fn store_opens_in_a_parent_that_its_account_cannot_list() {
+    let owner = if own_account() == ROOT { OWNER } else { own_account() };
+    // Another account may not be able to enter `TMPDIR`.
+    let parent = tempfile::tempdir_in("/tmp").unwrap();
+    let store = parent.path().join("store");
+    fs::create_dir(&store).unwrap();
+    chown(&store, Some(owner), None).unwrap();
+    fs::set_permissions(&parent, Permissions::from_mode(0o311)).unwrap();
+
+    let server = serve(owner, &["--store", store.to_str().unwrap()]);
+    assert_eq!(status(owner, &format!("{}/health", server.origin), &[]), 200);
+    fs::set_permissions(&parent, Permissions::from_mode(0o700)).unwrap();
 }
 
 #[test]
