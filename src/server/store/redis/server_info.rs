@@ -100,6 +100,16 @@ mod tests {
     }
 
     #[test]
+    fn sentinels_of_redis_and_valkey_are_rejected() {
+        for field in ["redis_mode", "server_mode"] {
+            let check =
+                |mode| info(&format!("redis_version:7.2.4 {field}:{mode}")).check_supported();
+            assert!(check("standalone").is_ok());
+            assert!(check("sentinel").unwrap_err().to_string().contains("redis+sentinel://"));
+        }
+    }
+
+    #[test]
     fn eviction_policy_matters_only_with_a_memory_limit() {
         for (limit, policy, expected) in
             [(0, "lru", false), (99, "lru", true), (99, "noeviction", false)]
