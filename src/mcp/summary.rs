@@ -27,8 +27,10 @@ const MAIN_OUTPUTS: usize = 10;
 const LARGEST_ENTRIES: usize = 10;
 /// Fewer are shown if their labels take more than this as JSON.
 const MAX_LABEL_BYTES: u64 = 3_000;
-/// Maximum number of warnings, and of singular parts, that are described.
+/// Maximum number of singular parts that are described.
 const MAX_NOTES: usize = 3;
+/// Maximum number of warnings that are described. The tables of a network cause fewer.
+const MAX_WARNINGS: usize = 16;
 const READ_AGAIN: &str = "call `read_entries` to wait longer";
 
 #[derive(Serialize, JsonSchema)]
@@ -141,7 +143,9 @@ impl Summary {
             residual_norm, relative_residual, residual_is_bound, converged, ..
         } = *state;
 
-        let mut notes = Vec::from_iter(warnings.iter().take(MAX_NOTES).map(describe_warning));
+        let mut notes = Vec::from_iter(warnings.iter().take(MAX_WARNINGS).map(describe_warning));
+        let omitted = warnings.len() - notes.len();
+        notes.extend((omitted > 0).then(|| format!("{omitted} more warnings are omitted")));
         if let Some(accuracy) = state.accuracy_fields() {
             notes.extend(accuracy.accuracy_warning);
             notes.extend(
