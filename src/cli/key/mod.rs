@@ -183,6 +183,8 @@ fn add_line(file: &Path, line: &str) -> Result<(), AddKeyError> {
         Err(error) if error.kind() == io::ErrorKind::NotFound => String::new(),
         read => read?,
     };
+    // YAML also ends a line with a lone carriage return.
+    let before = if before.contains('\n') { before } else { before.replace('\r', "\n") };
     let text = insert_entry(&before, line)?;
     let key_count = AccessSettings::from_yaml(&text)?.keys.len();
     if AccessSettings::from_yaml(&before).is_ok_and(|before| before.keys.len() + 1 != key_count) {
