@@ -11,11 +11,16 @@ use encoding_rs_io::{DecodeReaderBytes, DecodeReaderBytesBuilder};
 /// A Western European domain, which makes the detector prefer Windows-1252 to other legacy encodings.
 const WESTERN_DOMAIN: &[u8] = b"fr";
 
+/// How much the detector reads after the ASCII at the start. It is slower than the parsers.
+const SAMPLE_BYTES: usize = 64 << 10;
+
 /// Decodes UTF-8, UTF-16 with a byte order mark, or a legacy encoding such as Windows-1252, as a
 /// browser does. The text has no byte order mark, and at most three bytes per byte. O(bytes).
 pub fn decode(bytes: &[u8]) -> Cow<'_, str> {
     let mut detector = EncodingDetector::new(Iso2022JpDetection::Deny);
-    detector.feed(bytes, true);
+    let ascii_bytes = bytes.iter().take_while(|byte| byte.is_ascii()).count();
+    let sample = &bytes[..bytes.len().min(ascii_bytes + SAMPLE_BYTES)];
+    detector.feed(sample, sample.len() == bytes.len());
     detector.guess(Some(WESTERN_DOMAIN), Utf8Detection::Allow).decode(bytes).0
 }
 
