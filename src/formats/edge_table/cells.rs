@@ -3,7 +3,9 @@
 use weir_solver::{Edge, Limits};
 
 use super::columns::{Columns, Quantity};
-use crate::table::{DecimalMark, Row, TableError, column_key, quoted};
+use crate::table::{
+    DecimalMark, Row, TableError, column_key, is_formula_error, is_missing, quoted,
+};
 
 const TRUE: [&str; 12] =
     ["true", "t", "yes", "y", "on", "in", "inservice", "closed", "active", "wahr", "vrai", "ja"];
@@ -21,6 +23,19 @@ const FALSE: [&str; 12] = [
     "faux",
     "nein",
 ];
+
+/// Parses a cell such as `1`, `False` or `open`.
+pub(super) fn parse_flag(cell: &str) -> Option<bool> {
+    let number = cell.replace(',', ".").parse::<f64>().ok();
+    let word = column_key(cell);
+    if number == Some(1.0) || TRUE.contains(&&*word) {
+        Some(true)
+    } else if number == Some(0.0) || FALSE.contains(&&*word) {
+        Some(false)
+    } else {
+        None
+    }
+}
 
 /// A row, with all that is needed to read its cells.
 pub(super) struct Cells<'r> {
@@ -41,19 +56,30 @@ impl Cells<'_> {
         Ok(Edge { name, from: None, to: None, weight, shift: 0.0, offset, limits })
     }
 
-    /// Reads a cell such as `1`, `False` or `open`, if the table has the `column`.
-    pub(super) fn flag(&self, column: Option<usize>) -> Result<Option<bool>, TableError> {
-        let Some(column) = column else { return Ok(None) };
-        let cell = self.row.cell(column);
-        let number = cell.replace(',', ".").parse::<f64>().ok();
-        let word = column_key(cell);
-        if number == Some(1.0) || TRUE.contains(&&*word) {
-            Ok(Some(true))
-        } else if number == Some(0.0) || FALSE.contains(&&*word) {
-            Ok(Some(false))
-        } else {
-            Err(self.invalid(column, "1, 0, true or false"))
+    /// Reads the name of a node. A marker of a missing value would join all edges that have it.
+    pub(super) fn node(&self, column: usize) -> Result<&str, TableError> {
+        match self.text(Some(column)).filter(|name| !is_formula_error(name)) {
+            Some(name) if name.contains(char::REPLACEMENT_CHARACTER) => {
+                Err(self.invalid(column, "a name in the same encoding as the rest of the file"))
+            }
+            name => name.ok_or_else(|| self.invalid(column, "the names of two nodes")),
         }
+    }
+
+    /// Reads a [flag](parse_flag), if the table has the `column`.
+    fn flag(&self, column: Option<usize>) -> Result<Option<bool>, TableError> {
+        let Some(column) = column else { return Ok(None) };
+        let flag = parse_flag(self.row.cell(column));
+        flag.map(Some).ok_or_else(|| self.invalid(column, "1, 0, true or false"))
+    }
+
+    /// Returns whether neither the column `status` nor its opposite, `outage`, switches the row off.
+    pub(super) fn is_in_service(
+        &self,
+        status: Option<usize>,
+        outage: Option<usize>,
+    ) -> Result<bool, TableError> {
+        Ok(self.flag(status)? != Some(false) && self.flag(outage)? != Some(true))
     }
 
     /// Reads a number, or `None` if the cell is empty or the table lacks the `column`.
@@ -64,7 +90,7 @@ impl Cells<'_> {
     }
 
     pub(super) fn text(&self, column: Option<usize>) -> Option<&str> {
-        Some(self.row.cell(column?)).filter(|cell| !cell.is_empty())
+        Some(self.row.cell(column?)).filter(|cell| !cell.is_empty() && !is_missing(cell))
     }
 
     /// Reads a positive number, which is 1 if there is none.
@@ -88,7 +114,7 @@ impl Cells<'_> {
     /// Reads the conductance, resistance or reactance of one whole line.
     pub(super) fn whole_value(&self, columns: &Columns) -> Result<f64, TableError> {
         let value = self.mark.parse(self.row.cell(columns.value));
-        let value = value.ok_or_else(|| self.invalid_value(columns))?;
+        let value = value.ok_or_else(|| self.invalid(columns.value, "a finite number"))?;
         Ok(value * self.required_factor(columns.length)?)
     }
 
@@ -124,9 +150,19 @@ impl Cells<'_> {
     }
 
     fn limits(&self, columns: &Columns, lines: f64) -> Result<Limits, TableError> {
-        let bound = |column| Ok(self.number(column)?.map(|bound| lines * bound));
-        let rating: Option<f64> = bound(columns.limit)?;
-        match (bound(columns.min)?, bound(columns.max)?, rating.filter(|rating| *rating != 0.0)) {
+        let bound = |column: Option<usize>, unbounded: f64| {
+            let is_bounded =
+                self.text(column).and_then(|cell| cell.parse().ok()) != Some(unbounded);
+            Ok(self.number(column.filter(|_| is_bounded))?.map(|bound| lines * bound))
+        };
+        let min = bound(columns.min, f64::NEG_INFINITY)?;
+        let max = bound(columns.max, f64::INFINITY)?;
+        let rating: Option<f64> = bound(columns.limit, f64::INFINITY)?;
+        if let Some(limit) = columns.limit.filter(|_| rating.is_some_and(|rating| rating < 0.0)) {
+            return Err(self.invalid(limit, "a limit of 0 or more"));
+        }
+
+        match (min, max, rating.filter(|rating| *rating != 0.0)) {
             (min, max, None) => Ok(Limits { min, max }),
             (None, None, Some(rating)) => {
                 Ok(Limits::symmetric(rating * self.factor(columns.limit_factor)?))
@@ -139,20 +175,11 @@ impl Cells<'_> {
     }
 
     fn reject_unsupported(&self, columns: &Columns) -> Result<(), TableError> {
-        let differs = |column, neutral: f64| -> Result<Option<usize>, TableError> {
-            Ok(self.number(column)?.filter(|number| *number != neutral).and(column))
-        };
         let refusals = [
             (
-                differs(columns.shift, 0.0)?,
-                "the flow that a phase shift causes depends on the base power, which the table \
-                 lacks; replace the column with `offset`, which is −weight × shift in radians, in \
-                 the unit of the injections",
-            ),
-            (
-                differs(columns.circuits, 1.0)?,
-                "the values can be those of one line or of all; rename the column to `parallel` if \
-                 they are those of one, or else remove it",
+                columns.carrier.filter(|_| self.text(columns.carrier) == Some("DC")),
+                "PyPSA weighs a DC line by `r`; put that in place of its reactance, and remove the \
+                 column",
             ),
             (
                 self.text(columns.line_type).and(columns.line_type),

@@ -1,9 +1,10 @@
 //! What the columns of an edge table mean, in weir's own names and in those of MATPOWER, PyPSA and
 //! pandapower. The names here are [keys](column_key).
 
+use super::unapplied::{OF_ALL_EDGES, OF_GRID_EDGES, UnappliedColumns};
 use super::voltage::VoltageColumns;
 use crate::spelling::closest;
-use crate::table::{Row, Table, TableError, column_key};
+use crate::table::{Row, Table, TableError, column_key, column_words};
 
 /// The names of one meaning. A name of a later list counts only if none of an earlier list is there:
 /// beside `from`, a column `source` says where the data comes from.
@@ -16,7 +17,7 @@ const LIMIT: Names = &[&["limit"], &["rating", "ratea", "snom"]];
 const LENGTH: Names = &[&["lengthkm"], &["length"]];
 pub(super) const STATUS: Names =
     &[&["status", "brstatus", "genstatus", "inservice", "active", "enabled", "closed", "online"]];
-const OUTAGE: Names = &[&["outofservice", "open", "disabled"]];
+pub(super) const OUTAGE: Names = &[&["outofservice", "open", "disabled"]];
 
 const CONDUCTANCE: &[&str] = &["weight", "siemens", "conductance"];
 const OHM: &[&str] = &["ohm", "ohms"];
@@ -27,9 +28,6 @@ const RESISTANCE_PER_KM: &[&str] =
     &["rohmperkm", "rohmkm", "rperkm", "ohmperkm", "resistanceohmkm"];
 
 const TAP: &[&str] = &["tap", "tapratio"];
-const SHIFT: &[&str] = &["shift", "phaseshift", "shiftdegree", "shiftdeg", "shiftangle"];
-/// Numbers of parallel lines of which it is unknown whether the weight includes them.
-const CIRCUITS: &[&str] = &["numparallel", "circuits", "parallellines"];
 /// The columns that PyPSA writes only if a table can have transformers.
 const PYPSA_TRANSFORMER: &[&str] =
     &["tapratio", "tapside", "tapposition", "phaseshift", "model", "component"];
@@ -38,12 +36,12 @@ const PYPSA_TRANSFORMER: &[&str] =
 const OPTIONAL_COLUMNS: [(&str, &[&str]); 8] = [
     ("max", &["max", "maximum", "upper"]),
     ("min", &["min", "minimum", "lower"]),
-    ("limit", &["limit", "limits", "capacity", "rating", "rate"]),
-    ("offset", &["offset", "offsets", "shift"]),
+    ("limit", &["limit", "limits", "capacity", "rating", "rate", "lim", "smax", "pmax"]),
+    ("offset", &["offset", "offsets"]),
     ("name", &[]),
     ("status", &["status"]),
     ("tap_ratio", &["tap"]),
-    ("parallel", &["parallel"]),
+    ("parallel", &[]),
 ];
 
 /// Columns of the grid tools that resemble an optional column, but change no DC power flow.
@@ -77,6 +75,7 @@ pub(super) enum Quantity {
 /// The positions of the columns of an edge table.
 #[derive(Debug)]
 pub(super) struct Columns {
+    pub is_pypsa: bool,
     pub ends: [usize; 2],
     pub value: usize,
     pub quantity: Quantity,
@@ -95,27 +94,27 @@ pub(super) struct Columns {
     pub outage: Option<usize>,
     pub tap: Option<usize>,
     pub parallel: Option<usize>,
-    // The table is refused if one of these has an effect.
-    pub shift: Option<usize>,
-    pub circuits: Option<usize>,
+    // Columns of PyPSA, which have values for which the table is refused.
     pub line_type: Option<usize>,
+    pub carrier: Option<usize>,
 }
+
+const EXPECTED_HEADER: &str = "a header with the columns `from`, `to` and one of `weight`, `siemens`, \
+                               `ohm`, `x` or `reactance`, separated by commas, semicolons or tabs";
 
 /// Finds the header of an edge table.
 pub(super) fn find_table(text: &str) -> Result<Table<'_>, TableError> {
     let has = |row: &Row, names: Names| names.iter().any(|keys| row.has_column(keys));
-    Table::find(text, |row| has(row, FROM) && has(row, TO)).ok_or_else(|| {
-        let guess = Table::find(text, |row| row.filled().count() >= 3);
-        missing_columns(guess.as_ref().map(|table| &table.header))
-    })
+    let has_ends = |row: &Row| has(row, FROM) && has(row, TO);
+    // A title can have the first two as well, as in `From;1 May;To;31 May`.
+    Table::find(text, |row| has_ends(row) && find_value(row) != Ok(None))
+        .or_else(|| Table::find(text, has_ends))
+        .ok_or_else(|| Table::header_error(text, 3, EXPECTED_HEADER))
 }
 
-fn missing_columns(header: Option<&Row>) -> TableError {
-    let expected = "a header with the columns `from`, `to` and one of `weight`, `siemens`, `ohm`, \
-                    `x` or `reactance`, separated by commas, semicolons or tabs";
-    let found = header.and_then(|header| header.list_columns(|_| true));
-    let found = found.unwrap_or_else(|| "no row with three cells".to_owned());
-    TableError::unexpected(header.map_or(1, |header| header.line), expected, found)
+fn missing_columns(header: &Row) -> TableError {
+    let found = header.list_columns(|_| true).unwrap_or_default();
+    TableError::unexpected(header.line, EXPECTED_HEADER, found)
 }
 
 impl Columns {
@@ -124,7 +123,7 @@ impl Columns {
     /// # Errors
     /// Fails if a column is missing or seems misnamed, or two compete for a meaning.
     pub(super) fn find(header: &Row) -> Result<Self, TableError> {
-        let required = |column: Option<usize>| column.ok_or_else(|| missing_columns(Some(header)));
+        let required = |column: Option<usize>| column.ok_or_else(|| missing_columns(header));
         let own = |name: &str| header.find_column(&format!("`{name}`"), &[&[name]]);
         let from = required(header.find_column("the first node", FROM)?)?;
         let to = required(header.find_column("the second node", TO)?)?;
@@ -136,13 +135,14 @@ impl Columns {
         let key = column_key(header.cell(value));
         let quantity = Quantity::of(&key);
 
-        // MATPOWER's `ratio` and `angle` are common words, which other tables use for other things.
+        // MATPOWER's `ratio` is a common word, which other tables use for other things.
         let in_grid = |keys: &'static [&'static str]| match quantity {
             Quantity::Reactance => keys,
             Quantity::Conductance | Quantity::Resistance => &[],
         };
 
         let columns = Self {
+            is_pypsa,
             ends: [from, to],
             value,
             quantity,
@@ -161,10 +161,8 @@ impl Columns {
             outage: header.find_column("the status", OUTAGE)?,
             tap: header.find_column("the tap ratio", &[TAP, in_grid(&["ratio"])])?,
             parallel: own("parallel")?,
-            shift: header.find_column("the phase shift", &[SHIFT, in_grid(&["angle"])])?,
-            // PyPSA uses `num_parallel` only for a line with a `type`.
-            circuits: header.find_column("the number of lines", &[CIRCUITS])?.filter(|_| !is_pypsa),
             line_type: own("type").ok().flatten().filter(|_| is_pypsa && key != "xpu"),
+            carrier: own("carrier")?.filter(|_| is_pypsa && quantity == Quantity::Reactance),
         };
         columns.reject_misnamed(header)?;
         Ok(columns)
@@ -173,8 +171,8 @@ impl Columns {
     /// Returns the columns that hold numbers.
     pub(super) fn numeric(&self) -> Vec<usize> {
         let limits = [self.min, self.max, self.limit, self.limit_factor];
-        let factors = [self.length, self.tap, self.parallel, self.circuits, self.voltage.applied];
-        let others = [Some(self.value), self.offset, self.shift, self.voltage.per_unit];
+        let factors = [self.length, self.tap, self.parallel, self.voltage.applied];
+        let others = [Some(self.value), self.offset, self.voltage.per_unit];
         limits.into_iter().chain(factors).chain(others).flatten().collect()
     }
 
@@ -183,6 +181,28 @@ impl Columns {
         let texts = [self.name, self.status, self.outage, self.line_type];
         let read = texts.into_iter().flatten().chain(self.ends).chain(self.numeric());
         read.filter(|&column| Some(column) != self.voltage.per_unit).collect()
+    }
+
+    /// Finds the ignored columns that seem to change the flows.
+    pub(super) fn unapplied(&self, header: &Row) -> UnappliedColumns {
+        let used = self.used();
+        // PyPSA uses `num_parallel` only for a line with a `type`.
+        let is_inert = |column| self.is_pypsa && column_key(header.cell(column)) == "numparallel";
+        let is_ignored = |column| !used.contains(&column) && !is_inert(column);
+        match self.quantity {
+            Quantity::Reactance => {
+                UnappliedColumns::find(header, &[OF_ALL_EDGES, OF_GRID_EDGES], is_ignored)
+            }
+            Quantity::Conductance | Quantity::Resistance => {
+                UnappliedColumns::find(header, &[OF_ALL_EDGES], is_ignored)
+            }
+        }
+    }
+
+    /// Returns whether the table is PyPSA's, and nothing shows its voltages or its transformers.
+    pub(super) fn assumes_lines(&self, header: &Row) -> bool {
+        let is_x = column_key(header.cell(self.value)) == "x";
+        self.is_pypsa && is_x && self.voltage.applied.is_none()
     }
 
     fn reject_misnamed(&self, header: &Row) -> Result<(), TableError> {
@@ -202,7 +222,7 @@ impl Columns {
 
         for (column, name) in header.cells().enumerate() {
             let key = column_key(name);
-            if used.contains(&column) || UNRELATED.contains(&&*key) || CIRCUITS.contains(&&*key) {
+            if used.contains(&column) || UNRELATED.contains(&&*key) {
                 continue;
             }
             if let Some(intended) = intended_column(name, &missing) {
@@ -235,7 +255,8 @@ fn find_value(header: &Row) -> Result<Option<usize>, TableError> {
     let is_coordinate = header.has_column(&["x"]) && header.has_column(&["y"]);
     let x: &[&str] = if is_coordinate { &[] } else { &["x"] };
     let reactance = [x, REACTANCE, REACTANCE_PER_KM].concat();
-    let has_reactance = header.has_column(&reactance) || header.has_column(&["xpu"]);
+    // A resistance must not stand in for a reactance whose name is unknown, such as `X (%)`.
+    let has_reactance = header.has_column(&reactance) || resembles_reactance(header);
     let resistance: &[&str] = if has_reactance { &[] } else { &["resistance"] };
     let first = [CONDUCTANCE, OHM, &reactance, resistance].concat();
 
@@ -248,15 +269,19 @@ fn find_value(header: &Row) -> Result<Option<usize>, TableError> {
             hint: "name the column that gives the weight `reactance`, `ohm` or `weight`",
         });
     }
-    if value.is_some() {
+    if value.is_some() || has_reactance {
         return Ok(value);
     }
+    header.find_column("the weight", &[&[RESISTANCE, RESISTANCE_PER_KM].concat()])
+}
 
-    // A resistance must not stand in for a reactance whose name is unknown, such as `X (%)`.
-    header.find_column("the weight", &[&[RESISTANCE, RESISTANCE_PER_KM].concat()]).map(|column| {
-        let is_like_reactance = |key: String| key.starts_with('x') || key.contains("react");
-        column.filter(|_| !header.cells().map(column_key).any(is_like_reactance))
-    })
+/// Returns whether a column may be a reactance. If another has the word `y`, an `x` is a coordinate.
+fn resembles_reactance(header: &Row) -> bool {
+    let has_word = |is_word: fn(&str) -> bool| {
+        header.cells().any(|name| column_words(name).iter().any(|word| is_word(word)))
+    };
+    has_word(|word| word.starts_with("react") || word == "xpu")
+        || (has_word(|word| word.starts_with('x')) && !has_word(|word| word.starts_with('y')))
 }
 
 /// Finds the length, if the column `value_key` is per kilometer. Any other value is for the whole line.

@@ -7,6 +7,8 @@ mod cells;
 mod columns;
 mod node_values;
 mod nodes;
+mod unapplied;
+mod units;
 mod voltage;
 
 use std::path::Path;
@@ -15,10 +17,12 @@ use cells::Cells;
 use columns::Columns;
 pub use node_values::InjectionTable;
 use nodes::Nodes;
+use units::FlowUnit;
 use voltage::LevelCheck;
-use weir_solver::{Edge, Id, Network, NetworkDefinition};
+use weir_solver::advanced::Diagnosis;
+use weir_solver::{Edge, Id, Network, NetworkDefinition, NetworkField};
 
-use crate::table::{self, TableError, column_key};
+use crate::table::{self, TableError, column_key, parse_with_either_mark};
 
 /// Maximum length of an unknown name for which a similar one is suggested.
 const MAX_COMPARED_BYTES: usize = 256;
@@ -49,6 +53,16 @@ pub enum EdgeTableError {
          edge and leave at least one node ungrounded"
     )]
     AllGrounded,
+    /// The solver rejects an edge, for example because an earlier one has its name.
+    #[error("line {line}: expected {expected}, found {found}")]
+    InvalidEdge {
+        /// The line at which the edge's row starts.
+        line: usize,
+        /// A description of the valid input.
+        expected: String,
+        /// What was found instead.
+        found: String,
+    },
     /// The table was read, but the solver rejects the network that it defines.
     #[error(transparent)]
     InvalidNetwork(#[from] weir_solver::Error),
@@ -66,8 +80,19 @@ pub struct EdgeTable {
     pub used_columns: String,
     /// What may be a mistake, such as an ignored column or two similar node names.
     pub warnings: Vec<String>,
-    /// The indices into `nodes` of the ends of each edge, and the edge without its ends.
-    edges: Vec<([u32; 2], Edge)>,
+    edges: Vec<ListedEdge>,
+    flow_unit: FlowUnit,
+}
+
+#[derive(Debug, Clone)]
+struct ListedEdge {
+    /// The indices into `nodes`.
+    ends: [u32; 2],
+    /// The edge without its ends.
+    edge: Edge,
+    line: u32,
+    /// Whether the row starts like a comment.
+    is_marked: bool,
 }
 
 /// A node name and the current injected into that node, in amperes.
@@ -106,6 +131,9 @@ impl EdgeTable {
         // The ratings of the grid tools are 0 by convention, whereas a `limit` of 0 may be meant.
         let own_limit = columns.limit.filter(|&limit| column_key(header.cell(limit)) == "limit");
 
+        let flow_unit = FlowUnit::of_edges(header, &columns)?;
+        let mut unapplied = columns.unapplied(header);
+
         let mut nodes = Nodes::default();
         let mut edges = vec![];
         let mut row_count = 0;
@@ -114,21 +142,26 @@ impl EdgeTable {
         table.read_rows(header.line + 1, &columns.numeric(), |row, mark| {
             let cells = Cells { header, row, mark };
             row_count += 1;
-            if let Some(&end) = columns.ends.iter().find(|&&end| row.cell(end).is_empty()) {
-                return Err(cells.invalid(end, "the names of two nodes"));
-            }
-            if cells.flag(columns.status)? == Some(false)
-                || cells.flag(columns.outage)? == Some(true)
-            {
+            let names = [cells.node(columns.ends[0])?, cells.node(columns.ends[1])?];
+            if !cells.is_in_service(columns.status, columns.outage)? {
                 return Ok(());
             }
-            if cells.number(own_limit)? == Some(0.0) {
+            unapplied.check(header, row)?;
+            if cells.text(own_limit).and_then(parse_with_either_mark) == Some(0.0) {
                 zero_limit_line.get_or_insert(row.line);
             }
-            let ends = columns.ends.map(|end| nodes.add(row.cell(end), row.line));
-            edges.push((ends, cells.edge(&columns, row_count - 1)?));
+            edges.push(ListedEdge {
+                ends: names.map(|name| nodes.add(name, row.line)),
+                edge: cells.edge(&columns, row_count - 1)?,
+                line: row.line as u32,
+                is_marked: row.has_comment_mark(),
+            });
             levels.add(&cells, &columns.voltage, cells.whole_value(&columns)?)
         })?;
+        if row_count == 0 {
+            return Err(TableError::unexpected(header.line, "rows below the header", "none"));
+        }
+        check_comment_marks(&edges, &nodes, columns.ends)?;
 
         let used = columns.used();
         let used_columns = header.list_columns(|column| used.contains(&column)).unwrap_or_default();
@@ -140,7 +173,12 @@ impl EdgeTable {
                 "line {line}: a `limit` of 0 means none; to allow no flow, set `min` and `max` to 0"
             )
         }));
-        Ok(Self { nodes, used_columns, warnings, edges })
+        warnings.extend(columns.assumes_lines(header).then(|| {
+            "took all rows for lines of one voltage level; for transformers or several levels, call \
+             PyPSA's `calculate_dependent_values()` before the export"
+                .to_owned()
+        }));
+        Ok(Self { nodes, used_columns, warnings, edges, flow_unit })
     }
 
     /// Returns the names of the nodes, in order of first appearance.
@@ -188,27 +226,32 @@ impl EdgeTable {
             injection[unknown] += current;
         }
 
-        let edges = self.edges.iter().map(|(ends, edge)| {
+        let edges = self.edges.iter().map(|ListedEdge { ends, edge, .. }| {
             let [from, to] = ends.map(|node| unknowns[node as usize].map(Id::Index));
             Edge { from, to, ..edge.clone() }
         });
         let order = labels.len();
         let labels = Some(labels);
         let edges = Some(edges.collect());
-        Ok(Network::new(NetworkDefinition {
-            order,
-            labels,
-            edges,
-            b: injection,
-            ..Default::default()
-        })?)
+        let definition =
+            NetworkDefinition { order, labels, edges, b: injection, ..Default::default() };
+        Network::new(definition).map_err(|error| match error.diagnosis() {
+            Diagnosis::Network(invalid) if invalid.field == NetworkField::Edges => {
+                EdgeTableError::InvalidEdge {
+                    line: self.edges[invalid.index].line as usize,
+                    expected: invalid.expected.clone(),
+                    found: invalid.found.clone(),
+                }
+            }
+            _ => error.into(),
+        })
     }
 
     /// Returns whether the conductances differ by a factor of more than 1e5, so that their sums
     /// lose significant digits.
     pub fn is_badly_scaled(&self) -> bool {
         let conductances =
-            self.edges.iter().map(|(_, edge)| edge.weight.abs()).filter(|&value| value > 0.0);
+            self.edges.iter().map(|listed| listed.edge.weight.abs()).filter(|&value| value > 0.0);
         let (smallest, largest) = conductances
             .fold((f64::INFINITY, 0.0_f64), |(low, high), value| (low.min(value), high.max(value)));
         largest > 1e5 * smallest
@@ -232,4 +275,32 @@ impl EdgeTable {
         let nodes = Network::new(NetworkDefinition { order, labels, ..Default::default() });
         nodes.ok()?.unknown(&name.into()).err()?.closest
     }
+}
+
+/// Rejects a row such as `#a,b,1` among rows without such a mark, because it may have been commented
+/// out. It has not, if the name `#a` also stands in a later cell. `columns` are those of the ends.
+fn check_comment_marks(
+    edges: &[ListedEdge],
+    nodes: &Nodes,
+    columns: [usize; 2],
+) -> Result<(), TableError> {
+    if edges.iter().all(|edge| edge.is_marked) {
+        return Ok(());
+    }
+    let [left, right] = if columns[0] < columns[1] { [0, 1] } else { [1, 0] };
+    let mut is_marked_name = vec![false; nodes.names.len()];
+    for edge in edges {
+        let node = edge.ends[right] as usize;
+        is_marked_name[node] = nodes.names[node].starts_with(['#', '%']);
+    }
+
+    let is_unclear =
+        |edge: &&ListedEdge| edge.is_marked && !is_marked_name[edge.ends[left] as usize];
+    edges.iter().find(is_unclear).map_or(Ok(()), |edge| {
+        Err(TableError::Ambiguous {
+            line: edge.line as usize,
+            readings: "a row that starts with `#` or `%` can be a comment or an edge".to_owned(),
+            hint: "delete the row, or remove that character",
+        })
+    })
 }

@@ -1,12 +1,18 @@
 //! Reads tables with a value for each node of a network: injections, and potentials.
 
 use super::cells::Cells;
-use super::columns::STATUS;
+use super::columns::{OUTAGE, STATUS};
+use super::unapplied::{OF_INJECTIONS, UnappliedColumns};
 use super::{EdgeTable, Injection};
 use crate::table::{self, Row, Table, TableError, is_number, quoted};
 use crate::vector_table::without_formula_prefix;
 
-const NODE: &[&[&str]] = &[&["node", "bus", "busi", "genbus", "label"], &["name", "id"]];
+const NODE: &[&[&str]] = &[
+    &["node", "bus", "busi", "genbus", "label"],
+    &["busid", "nodeid", "busnumber", "busnum", "busno"],
+    &["busname", "nodename"],
+    &["name", "id"],
+];
 const INJECTION: &[&str] =
     &["injection", "inject", "amount", "current", "power", "p", "value", "generation", "pg"];
 const LOAD: &[&str] = &["load", "demand", "pd"];
@@ -26,6 +32,7 @@ struct Columns {
     injection: Option<usize>,
     load: Option<usize>,
     status: Option<usize>,
+    outage: Option<usize>,
     /// The first line that can hold data.
     first_line: usize,
 }
@@ -50,6 +57,13 @@ impl EdgeTable {
             is_grounded[node] = true;
         }
 
+        self.flow_unit.clone().with_columns(header, &numeric)?;
+        let flags = [columns.status, columns.outage];
+        let is_ignored = |column| {
+            column != columns.node && !flags.contains(&Some(column)) && !numeric.contains(&column)
+        };
+        let mut unapplied = UnappliedColumns::find(header, &[OF_INJECTIONS], is_ignored);
+
         let mut injections = vec![];
         let mut at_ground = None;
         let mut has_rows = false;
@@ -60,8 +74,12 @@ impl EdgeTable {
                 (None, None) => return Err(cells.invalid(numeric[0], "a finite number")),
                 (injection, load) => injection.unwrap_or_default() - load.unwrap_or_default(),
             };
+            if !cells.is_in_service(columns.status, columns.outage)? {
+                return Ok(());
+            }
+            unapplied.check(header, row)?;
             // A bus without an injection may well have no edge in service.
-            if amount != 0.0 && cells.flag(columns.status)? != Some(false) {
+            if amount != 0.0 {
                 let node = self.node_in(row, columns.node)?;
                 if is_grounded[node] {
                     at_ground.get_or_insert(row.line);
@@ -76,9 +94,6 @@ impl EdgeTable {
             return Err(TableError::unexpected(header.line, "rows below the header", "none"));
         }
 
-        let is_ignored = |column| {
-            column != columns.node && Some(column) != columns.status && !numeric.contains(&column)
-        };
         let ignored =
             header.list_columns(is_ignored).map(|names| format!("ignored the columns {names}"));
         let at_ground = at_ground.map(|line| {
@@ -135,7 +150,9 @@ impl EdgeTable {
         let cell = row.cell(column);
         let node = self.nodes.index(without_formula_prefix(cell));
         node.or_else(|| self.nodes.index(cell)).ok_or_else(|| {
-            let suggestion = super::format_suggestion(self.closest_node(cell).as_deref());
+            let integer = cell.strip_suffix(".0").filter(|name| self.nodes.index(name).is_some());
+            let closest = integer.map(str::to_owned).or_else(|| self.closest_node(cell));
+            let suggestion = super::format_suggestion(closest.as_deref());
             let found = format!("{}{suggestion}", quoted(cell));
             TableError::unexpected(row.line, "a node of an edge that is in service", found)
         })
@@ -155,8 +172,17 @@ fn find_injections(text: &str) -> Result<(Table<'_>, Columns), TableError> {
             injection: header.find_column("the injection", &[INJECTION])?,
             load: header.find_column("the load", &[LOAD])?,
             status: header.find_column("the status", STATUS)?,
+            outage: header.find_column("the status", OUTAGE)?,
             first_line: header.line + 1,
         };
+        // PyPSA has written the names of its loads in a first column `Load`.
+        if columns.load.is_some_and(|load| load < columns.node && header.width() > 2) {
+            return Err(TableError::Ambiguous {
+                line: header.line,
+                readings: "before the node, a column of loads can hold their names".to_owned(),
+                hint: "move it behind the node if it holds amounts, or else remove it",
+            });
+        }
         return Ok((table, columns));
     }
 
@@ -164,17 +190,20 @@ fn find_injections(text: &str) -> Result<(Table<'_>, Columns), TableError> {
     let is_first = |row: &Row| row.filled().count() >= 2 && !row.has_comment_mark();
     match Table::find(text, is_first) {
         Some(table) if table.header.width() == 2 && is_number(table.header.cell(1)) => {
-            let first_line = table.header.line;
-            Ok((
-                table,
-                Columns { node: 0, injection: Some(1), load: None, status: None, first_line },
-            ))
+            let columns = Columns {
+                node: 0,
+                injection: Some(1),
+                load: None,
+                status: None,
+                outage: None,
+                first_line: table.header.line,
+            };
+            Ok((table, columns))
         }
-        other => Err(TableError::unexpected(
-            other.map_or(1, |table| table.header.line),
-            "a header with the columns `node`, and `injection` (positive into the node) or `load` \
-             (positive out of it)",
-            "none",
-        )),
+        _ => {
+            let expected = "a header with the columns `node`, and `injection` (positive into the \
+                            node) or `load` (positive out of it)";
+            Err(Table::header_error(text, 2, expected))
+        }
     }
 }

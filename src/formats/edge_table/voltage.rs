@@ -4,10 +4,20 @@
 //! no correction. If a table shows several levels, but not how to correct for them, it is refused.
 
 use super::cells::Cells;
-use crate::table::{Row, TableError, column_key, column_unit, quoted};
+use crate::table::{Row, TableError, column_key, column_unit, parse_with_either_mark, quoted};
 
-/// The names of a voltage, besides those that end with `kv`.
-const VOLTAGE: [&str; 5] = ["voltage", "voltagelevel", "nominalvoltage", "ratedvoltage", "vnom"];
+/// The names of a nominal voltage, besides those that end with `kv`.
+const VOLTAGE: [&str; 9] = [
+    "voltage",
+    "voltagelevel",
+    "voltlvl",
+    "nominalvoltage",
+    "ratedvoltage",
+    "basevoltage",
+    "vnom",
+    "vn",
+    "un",
+];
 
 /// The relative difference that rounding can cause between two rows of one level.
 const ROUNDING: f64 = 0.02;
@@ -77,10 +87,12 @@ impl LevelCheck {
         reactance: f64,
     ) -> Result<(), TableError> {
         let line = cells.row.line;
-        for voltage in columns.uniform.iter().filter_map(|&column| cells.text(Some(column))) {
+        let present = columns.uniform.iter().take_while(|&&column| column < cells.row.width());
+        for voltage in present.filter_map(|&column| cells.text(Some(column))) {
             let (first_line, first) =
                 self.voltage.get_or_insert_with(|| (line, voltage.to_owned()));
-            if first != voltage {
+            let number = parse_with_either_mark(voltage);
+            if first != voltage && (number.is_none() || number != parse_with_either_mark(first)) {
                 return Err(TableError::Ambiguous {
                     line,
                     readings: format!(

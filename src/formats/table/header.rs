@@ -3,8 +3,8 @@
 use super::{Row, TableError, quoted};
 
 /// The units in a name such as `X (p.u.)` that do not change the meaning of the column.
-const PLAIN_UNITS: [&str; 12] =
-    ["pu", "ohm", "ohms", "ω", "s", "siemens", "a", "w", "mw", "mva", "deg", "degrees"];
+const PLAIN_UNITS: [&str; 14] =
+    ["pu", "ohm", "ohms", "ω", "s", "siemens", "a", "v", "w", "mw", "mva", "deg", "degrees", "rad"];
 
 /// Maximum number of columns that a message lists.
 const MAX_LISTED_COLUMNS: usize = 16;
@@ -23,6 +23,24 @@ pub(crate) fn column_key(name: &str) -> String {
 /// Returns the plain unit that the [key](column_key) leaves out: `pu` for `X (p.u.)`.
 pub(crate) fn column_unit(name: &str) -> Option<String> {
     split_plain_unit(name).map(|(_, unit)| unit)
+}
+
+/// Returns the lowercase words of a name: `volt` and `lvl` for `voltLvl`, and `pd` and `kw` for
+/// `Pd (kW)`.
+pub(crate) fn column_words(name: &str) -> Vec<String> {
+    let mut words = vec![];
+    for part in name.split(|character: char| !character.is_ascii_alphabetic()) {
+        // A capital starts a word only between small letters, so `kW` and `rateA` are one.
+        let mut start = 0;
+        for (index, letters) in part.as_bytes().windows(3).enumerate() {
+            if matches!(letters, [b'a'..=b'z', b'A'..=b'Z', b'a'..=b'z']) {
+                words.push(part[start..=index].to_ascii_lowercase());
+                start = index + 1;
+            }
+        }
+        words.extend((!part.is_empty()).then(|| part[start..].to_ascii_lowercase()));
+    }
+    words
 }
 
 fn split_plain_unit(name: &str) -> Option<(&str, String)> {
@@ -77,8 +95,11 @@ impl Row {
     /// are none.
     pub(crate) fn list_columns(&self, is_listed: impl Fn(usize) -> bool) -> Option<String> {
         let names = (0..self.width()).filter(|&column| is_listed(column));
-        let names = names.map(|column| self.cell(column)).filter(|name| !name.is_empty());
-        let names = Vec::from_iter(names.take(MAX_LISTED_COLUMNS).map(quoted));
-        (!names.is_empty()).then(|| names.join(", "))
+        let mut names = names.map(|column| self.cell(column)).filter(|name| !name.is_empty());
+        let listed = Vec::from_iter(names.by_ref().take(MAX_LISTED_COLUMNS).map(quoted)).join(", ");
+        match names.count() {
+            0 => Some(listed).filter(|listed| !listed.is_empty()),
+            others => Some(format!("{listed} and {others} more")),
+        }
     }
 }

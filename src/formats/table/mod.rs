@@ -10,8 +10,10 @@ use std::borrow::Cow;
 
 pub use error::TableError;
 pub(crate) use error::{concealed, quoted};
-pub(crate) use header::{column_key, column_unit};
-pub(crate) use numbers::{DecimalMark, MarkEvidence, is_number};
+pub(crate) use header::{column_key, column_unit, column_words};
+pub(crate) use numbers::{
+    DecimalMark, MarkEvidence, is_formula_error, is_missing, is_number, parse_with_either_mark,
+};
 pub use rows::{MAX_ROW_BYTES, count_line_ends};
 pub(crate) use rows::{Row, Rows};
 
@@ -63,6 +65,20 @@ impl<'t> Table<'t> {
         DELIMITERS.into_iter().filter_map(with_delimiter).min_by_key(|table| table.header.line)
     }
 
+    /// Returns the error for a `text` in which [`find`](Self::find) has found no header, which is
+    /// `expected`. It quotes the first row that has `width` cells.
+    pub(crate) fn header_error(text: &str, width: usize, expected: &str) -> TableError {
+        if let Some(Table { header, .. }) = Table::find(text, |row| row.filled().count() >= width) {
+            let names = header.list_columns(|_| true).unwrap_or_default();
+            return TableError::unexpected(header.line, expected, names);
+        }
+        let mut rows = Rows::new(text, b',');
+        (0..=MAX_TITLE_ROWS).find_map(|_| rows.next_row().err()).unwrap_or_else(|| {
+            let found = format!("no row with {width} cells within {MAX_TITLE_ROWS} rows of title");
+            TableError::unexpected(1, expected, found)
+        })
+    }
+
     /// Calls `visit` for each row from the line `first_line` on, with the decimal mark that the
     /// `numeric` columns have. Skips comments. O(text).
     ///
@@ -78,6 +94,7 @@ impl<'t> Table<'t> {
         let mut first_width = None;
         self.for_each_row(first_line, |row| {
             self.check_width(row, *first_width.get_or_insert(row.width()))?;
+            self.check_quotes(row)?;
             for &column in numeric {
                 evidence.add(row.line, row.cell(column));
             }
@@ -97,6 +114,23 @@ impl<'t> Table<'t> {
             if row.line >= first_line && !is_comment(row) {
                 visit(row)?;
             }
+        }
+        Ok(())
+    }
+
+    /// Rejects a cell of several lines if one of them looks like a row. Two stray quotes, such as
+    /// ditto marks, make one cell of the rows between them.
+    fn check_quotes(&self, row: &Row) -> Result<(), TableError> {
+        let is_row = |line: &str| {
+            let cells = || line.split(char::from(self.delimiter));
+            cells().count() >= self.header.width() && cells().any(|cell| is_number(cell.trim()))
+        };
+        if row.multiline_cells().flat_map(|cell| cell.split(['\n', '\r'])).any(is_row) {
+            return Err(TableError::Ambiguous {
+                line: row.line,
+                readings: "the lines between two quotes can be one cell, or rows".to_owned(),
+                hint: "remove the stray quotes, or the line break in the cell",
+            });
         }
         Ok(())
     }

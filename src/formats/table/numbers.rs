@@ -58,7 +58,22 @@ fn has_valid_groups(whole: &str, is_separator: impl Fn(char) -> bool + Copy) -> 
 
 /// Returns whether `cell` is a number with either decimal mark.
 pub(crate) fn is_number(cell: &str) -> bool {
-    DecimalMark::Point.parse(cell).is_some() || DecimalMark::Comma.parse(cell).is_some()
+    parse_with_either_mark(cell).is_some()
+}
+
+/// Parses a number that is only compared with others, so that its decimal mark need not be known.
+pub(crate) fn parse_with_either_mark(cell: &str) -> Option<f64> {
+    DecimalMark::Point.parse(cell).or_else(|| DecimalMark::Comma.parse(cell))
+}
+
+/// Returns whether `cell` is what pandas writes for a missing value.
+pub(crate) fn is_missing(cell: &str) -> bool {
+    matches!(cell, "nan" | "NaN" | "<NA>")
+}
+
+/// Returns whether `cell` is the error of a formula in a spreadsheet.
+pub(crate) fn is_formula_error(cell: &str) -> bool {
+    matches!(cell, "#N/A" | "#DIV/0!" | "#NAME?" | "#NULL!" | "#NUM!" | "#REF!" | "#VALUE!")
 }
 
 /// What the numbers of a file show about its decimal mark. Each field has the first such cell, and

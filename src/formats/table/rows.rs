@@ -4,7 +4,7 @@ use std::io::{Read, Take};
 
 use csv::{Reader, ReaderBuilder, StringRecord};
 
-use super::TableError;
+use super::{TableError, is_formula_error};
 
 /// Maximum length of a row, which bounds the memory for its cells.
 pub const MAX_ROW_BYTES: usize = 1 << 18;
@@ -41,9 +41,17 @@ impl Row {
         self.cells().filter(|cell| !cell.is_empty())
     }
 
+    pub(crate) fn multiline_cells(&self) -> impl Iterator<Item = &str> {
+        let has_line_end = |text: &str| memchr::memchr2(b'\n', b'\r', text.as_bytes()).is_some();
+        let record = Some(&self.record).filter(|record| has_line_end(record.as_slice()));
+        record.into_iter().flatten().filter(move |cell| has_line_end(cell))
+    }
+
     /// Returns whether the row starts like a comment.
     pub(crate) fn has_comment_mark(&self) -> bool {
-        self.filled().next().is_some_and(|cell| cell.starts_with(['#', '%']))
+        self.filled()
+            .next()
+            .is_some_and(|cell| cell.starts_with(['#', '%']) && !is_formula_error(cell))
     }
 }
 

@@ -61,7 +61,7 @@ fn dialects() -> impl Strategy<Value = Dialect> {
         select(vec![',', ';', '\t']),
         any::<[bool; 4]>(),
         select(vec!["\n", "\r\n", "\r"]),
-        select(vec!["", "Feeder 12, north; 2024", "# comment", "sep=;"]),
+        select(vec!["", "Feeder 12, north; 2024", "# comment", "sep=;", "From;1 May;To;2 May"]),
         select(headers),
         Just(vec![0, 1, 2, 3]).prop_shuffle(),
         select(vec!["utf-8", "utf-8-bom", "utf-16le", "utf-16be", "windows-1252"]),
@@ -135,7 +135,7 @@ proptest! {
         let table = EdgeTable::read(&file).unwrap();
         let network = table.to_network(&[], &[]).unwrap();
         let edges = network.definition().edges.unwrap();
-        prop_assert!(table.warnings.is_empty());
+        prop_assert_eq!(table.warnings.len(), usize::from(dialect.header[0] == "bus0"));
         prop_assert_eq!(edges.len(), rows.len());
         for (edge, &(from, step, x, limit)) in edges.iter().zip(&rows) {
             let name = |end: &Option<Id>| &*table.nodes()[network.unknown(end.as_ref().unwrap()).unwrap()];
@@ -164,6 +164,16 @@ fn columns_give_the_weights_and_limits_of_a_dc_power_flow() {
         ("from,to,X (pu),kV\na,b,4,380\nb,c,2,220", &[("0", 0.25, None), ("1", 0.5, None)]),
         ("from,to,X (Ω),Un [kV]\na,b,4,20\nb,c,2,10", &[("0", 100.0, None), ("1", 50.0, None)]),
         ("from,to,x,x_pu\na,b,4,0.33\nb,c,2,0.166", &[("0", 0.25, None), ("1", 0.5, None)]),
+        ("from,to,x,kV\na,b,4,380\nb,c,2,380.0", &[("0", 0.25, None), ("1", 0.5, None)]),
+        ("from,to,x_ohm,Voltage (V)\na,b,4,20", &[("0", 100.0, None)]),
+        ("from,to,x,limit\na,b,4,inf\nb,c,2,NaN", &[("0", 0.25, None), ("1", 0.5, None)]),
+        (
+            "from,to,x,ST,state,phase\na,b,4,1,Ohio,A\nb,c,2,1,Utah,0",
+            &[("0", 0.25, None), ("1", 0.5, None)],
+        ),
+        ("from,to,resistance,x0,y0\na,b,4,1,2", &[("0", 0.25, None)]),
+        ("from,to,x\na,#1,4\n#1,b,2", &[("0", 0.25, None), ("1", 0.5, None)]),
+        ("from,to,x,note\na,b,4,\"new, 2 km\nof cable\"", &[("0", 0.25, None)]),
         ("from,to,resistance,reactance\na,b,1,4", &[("0", 0.25, None)]),
         ("from,to,weight,x,y,source,ratio\na,b,2,10,5,map,3", &[("0", 2.0, None)]),
         (
@@ -236,6 +246,29 @@ fn unclear_table_is_refused_with_its_line_and_cause() {
         ("from,to,x,kV\na,b,1,380\nb,c,1,220\n", 3, "`220` differs from `380`"),
         ("from,to,x_ohm,from_kv,to_kv\na,b,1,380,220\n", 2, "`220` differs from `380`"),
         ("from,to,x_ohm,voltage\na,b,1,380\nb,c,1,\n", 3, "an empty cell in the column `voltage`"),
+        ("bus0,bus1,x,r,carrier\na,b,1,2,DC\n", 2, "DC line"),
+        ("from,to,x,ST\na,b,1,1\na,b,1,0\n", 3, "`ST`"),
+        ("from,to,ohm,state\na,b,1,closed\na,b,1,open\n", 3, "`state`"),
+        ("from,to,x,Phase Shift Angle\na,b,1,-30°\n", 2, "radians"),
+        ("from,to,x,Angle (rad)\na,b,1,0.1\n", 2, "radians"),
+        ("from,to,x,turnsRatio\na,b,1,1.05\n", 2, "`tap`"),
+        ("from,to,x,No. of circuits\na,b,1,2\n", 2, "`parallel`"),
+        ("from,to,x,Lim MVA A\na,b,1,2\n", 1, "`limit`"),
+        ("from,to,Resistance,X (%)\na,b,1,10\n", 1, "`X (%)`"),
+        ("from,to,R,Line X\na,b,1,10\n", 1, "`Line X`"),
+        ("from,to,x,Rating (A)\na,b,1,2000\n", 1, "√3"),
+        ("from,to,ohm,Offset (deg)\na,b,1,10\n", 1, "a current or a power"),
+        ("from,to,Weight (ohm)\na,b,2\n", 1, "a conductance"),
+        ("from,to,x,min (MW),max (pu)\na,b,1,1,2\n", 1, "different units"),
+        ("from,to,x,limit\na,b,1,-1\n", 2, "0 or more"),
+        ("name,from,to,x\nL1,a,b,1\n# L2,a,b,1\n", 3, "a comment or an edge"),
+        ("from,to,x\na,b,1\n#a,b,1\n", 3, "a comment or an edge"),
+        ("from,to,x,note\na,b,1,\"\na,b,1,\na,b,1,\"\n", 2, "stray quotes"),
+        ("name,from,to,x\n\"L1,a,b,1\n\"L2,a,b,1\n", 2, "stray quotes"),
+        ("from,to,x\na,b,1\nb,#N/A,1\n", 3, "`#N/A`"),
+        ("from,to,x\nnan,b,1\n", 2, "`nan`"),
+        ("\"Grid\nfrom,to,x\na,b,1\n", 1, "closing quote"),
+        ("from,to,x\n", 1, "rows below"),
         ("from,to,ohm\n1,2.0,1\n2,3.0,1\n", 3, "`2` (line 3) and `2.0` (line 2)"),
     ] {
         assert_refused(EdgeTable::read(text.as_bytes()).err(), text, line, cause);
@@ -249,7 +282,8 @@ fn invalid_network_is_refused() {
         ("from,to,ohm\nbattery,a,1\n", &["batery"][..], "did you mean `battery`"),
         ("from,to,ohm\na,b,1\n", &["a"], "is grounded"),
         ("from,to,ohm\na,b,1\n", &["a", "b"], "every node"),
-        ("from,to,ohm,name\na,b,1,L\nb,c,1,L\n", &[], "`L`"),
+        ("from,to,ohm,name\na,b,1,L\nb,c,1,L\n", &[], "line 3: expected a unique name"),
+        ("from,to,ohm,min,max\n\na,b,1,2,1\n", &[], "line 3: "),
     ] {
         let error = table(text).to_network(&names(grounds), &[("a".to_owned(), 1.0)]).unwrap_err();
         assert!(error.to_string().contains(expected), "{text:?}: {error}");
@@ -280,6 +314,7 @@ fn injections_are_read_with_their_signs() {
     for text in [
         "1,2\nb,-1.5\n",
         "Monday\n\nNode;Injection (MW)\n1;2\nb;-1,5\ng;-0,5\n",
+        "id,bus_id,load,out_of_service,Load Mvar\n7,1,-2,0,3\n1,b,1.5,0,3\n9,b,5,1,3\n",
         "bus\tPg\tPd\tstatus\n1\t3\t1\t1\nb\t\t1.5\t1\nb\t9\t0\t0\n",
     ] {
         let expected = [("1".to_owned(), 2.0), ("b".to_owned(), -1.5)];
@@ -290,6 +325,12 @@ fn injections_are_read_with_their_signs() {
         ("node,load\nb,1\nc,1\n", 3, "`c`"),
         ("node,load\n", 1, "rows below"),
         ("node,load\nb,\n", 2, "empty"),
+        ("node,load\n1.0,2\n", 2, "did you mean `1`"),
+        ("Load,bus,injection\n1,b,30\n", 1, "their names"),
+        ("bus,Gen,Load\n1,0,2\nb,30,2\n", 3, "`Gen`"),
+        ("bus,load,scaling\nb,30,0.5\n", 2, "`scaling`"),
+        ("bus,Pg (MW),Pd (pu)\nb,100,0.3\n", 1, "different units"),
+        ("Substation,MW Load\nb,1\n", 1, "`Substation`, `MW Load`"),
     ] {
         assert_refused(read(text).err(), text, line, cause);
     }
@@ -332,6 +373,10 @@ fn vector_is_read_from_any_layout() {
         ("i,b\n0,1.5\n1,\n", 3, "every row"),
         ("i,b\n0,\n1,\n", 2, "an empty cell"),
         ("i,b,note\n0,1,a\n1,2,b\n", 1, "a column of numbers"),
+        ("Year,2026\nindex,b\n0,5\n1,6\n", 2, "a finite number"),
+        ("1,200\n2,300\n", 1, "add a header"),
+        ("b\n1\n#N/A\n2\n", 3, "a finite number"),
+        ("n/a\n1\n2\n", 1, "a finite number"),
         ("nan\n1\n2\n", 1, "a finite number"),
         ("1;2\n3;4\n", 2, "each index once"),
     ] {
@@ -360,4 +405,24 @@ fn short_windows_1252_text_is_decoded() {
         let bytes = Vec::from_iter(text.chars().map(|letter| u8::try_from(letter).unwrap()));
         assert_eq!(text::decode(&bytes), text);
     }
+}
+
+#[test]
+fn encoding_is_detected_after_any_amount_of_ascii_and_must_not_change() {
+    let rows = "a,b,1\n".repeat(12_000);
+    let file = |first: &[u8], last: &[u8]| [b"from,to,x\n", first, rows.as_bytes(), last].concat();
+    let [utf8, windows_1252] = ["a,Süd,1\n".as_bytes(), b"a,S\xfcd,1\n"];
+
+    for last in [utf8, windows_1252] {
+        assert_eq!(EdgeTable::read(&file(b"", last)).unwrap().nodes(), ["a", "b", "Süd"]);
+    }
+    assert_refused(EdgeTable::read(&file(utf8, windows_1252)).err(), "", 12_003, "encoding");
+}
+
+#[test]
+fn injections_must_have_the_unit_of_the_limits() {
+    let table = table("from,to,x,Rating (MVA)\na,b,1,5\n");
+    let read = |text: &str| table.read_injections(text.as_bytes(), &[]);
+    assert!(read("bus,Load (MW)\na,1\n").is_ok());
+    assert_refused(read("bus,Load (pu)\na,1\n").err(), "", 1, "`Rating (MVA)` and `Load (pu)`");
 }

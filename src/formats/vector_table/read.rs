@@ -1,7 +1,9 @@
 //! Reads a vector from one column, from one row, or from a column beside one of indices or names.
 
 use crate::matrix_market::parse_fortran_real;
-use crate::table::{self, DecimalMark, MarkEvidence, Row, Rows, TableError, concealed, is_number};
+use crate::table::{
+    self, DecimalMark, MarkEvidence, Row, Rows, TableError, concealed, is_formula_error, is_number,
+};
 
 /// Number of rows at the start, of which the last shows the delimiter. A title has fewer.
 const SAMPLE_ROWS: usize = 128;
@@ -25,12 +27,20 @@ pub fn read(file: &[u8], order: usize) -> Result<Vec<f64>, TableError> {
     for delimiter in b", ".iter().copied().filter(splits) {
         let layout = Layout::find(&text, delimiter)?;
         reading = match (reading, layout.read(order)) {
-            (Ok(_), Ok(_)) if layout.header_width.is_none() || delimiter == b' ' => {
+            (Ok(_) | Err(TableError::Ambiguous { .. }), Ok(_))
+                if layout.header_width.is_none() || delimiter == b' ' =>
+            {
                 return Err(TableError::Ambiguous {
                     line: layout.first_line,
                     readings: "each row can be one number, or an index and a number".to_owned(),
                     hint: "add a header, such as `b` or `index,b`",
                 });
+            }
+            // Below a header such as `index,b`, the row `0,5` is not one number.
+            (Ok(_), Err(error))
+                if delimiter == b',' && Layout::find(&text, b'\t')?.has_comma_above =>
+            {
+                Err(error)
             }
             (_, Ok(values)) | (Ok(values), Err(_)) => Ok(values),
             (Err(error), Err(split_error)) => {
@@ -68,11 +78,20 @@ struct Layout<'t> {
     width: usize,
     /// The number of cells of the row above it.
     header_width: Option<usize>,
+    /// Whether a cell of that row has a comma.
+    has_comma_above: bool,
 }
 
 impl<'t> Layout<'t> {
     fn find(text: &'t str, delimiter: u8) -> Result<Self, TableError> {
-        let mut layout = Self { text, delimiter, first_line: 1, width: 0, header_width: None };
+        let mut layout = Self {
+            text,
+            delimiter,
+            first_line: 1,
+            width: 0,
+            header_width: None,
+            has_comma_above: false,
+        };
         let mut rows = Rows::new(text, delimiter);
         let mut header_end = None;
         while let Some(row) = rows.next_row()? {
@@ -91,6 +110,7 @@ impl<'t> Layout<'t> {
                 return Ok(Self { first_line: row.line, width: row.filled().count(), ..layout });
             }
             layout.header_width = Some(row.width());
+            layout.has_comma_above = row.cells().any(|cell| cell.contains(','));
             header_end = last_filled(row);
         }
         Ok(layout)
@@ -223,7 +243,10 @@ fn parse_fortran(cell: &str) -> Option<f64> {
     parse_fortran_real(cell.as_bytes()).filter(|value| value.is_finite())
 }
 
-/// Returns whether `cell` is meant as a number. `nan` is, so that it is not skipped as a header.
+/// Returns whether `cell` is meant as a number. A missing one is, so that it is not skipped as a header.
 fn is_value(cell: &str) -> bool {
-    is_number(cell) || parse_fortran_real(cell.as_bytes()).is_some()
+    is_number(cell)
+        || parse_fortran_real(cell.as_bytes()).is_some()
+        || is_formula_error(cell)
+        || cell.eq_ignore_ascii_case("n/a")
 }

@@ -81,7 +81,7 @@ impl SolveRequest {
             let part = match &error {
                 EdgeTableError::UnknownNode { name, .. } if grounds.contains(name) => "ground",
                 EdgeTableError::AllGrounded => "ground",
-                EdgeTableError::InvalidNetwork(_) => "edges",
+                EdgeTableError::InvalidEdge { .. } | EdgeTableError::InvalidNetwork(_) => "edges",
                 _ => "inject",
             };
             part_problem(ProblemKind::InvalidSystem, part, &error.to_string())
