@@ -1,6 +1,7 @@
 //! JSON support: the errors in fields of requests, and a writer for the few responses that are sent
 //! at high rates. All other responses derive `Serialize`.
 
+mod client_generators;
 mod error;
 mod field;
 pub mod schema;
