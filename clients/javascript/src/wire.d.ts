@@ -197,7 +197,7 @@ export interface components {
         SystemUpload: {
             /** @description A Matrix Market or Harwell-Boeing file, optionally compressed with gzip. */
             matrix?: string;
-            /** @description The right-hand side: Matrix Market, or one number per line. */
+            /** @description The right-hand side `b`: Matrix Market, or a CSV table with one column, one row, or two columns of which the first has indices or names. */
             vector?: string;
             /** @description The `x` to start from, in the same formats as `vector`. The default is zero. */
             initial_guess?: string;
@@ -205,7 +205,7 @@ export interface components {
             edges?: string;
             /** @description The nodes of `edges` that are at potential 0, one per part. */
             ground?: string[];
-            /** @description The current or power to inject into nodes of `edges`, one `NODE=AMOUNT` per part. */
+            /** @description The current or power to inject into nodes of `edges`. Each part is one `NODE=AMOUNT`, or a CSV table with the column `node` and the columns `injection`, `load` or both. They add up. */
             inject?: string[];
             options?: components["schemas"]["Options"];
         };
@@ -914,7 +914,9 @@ export interface components {
         };
         /** @description A system as uploaded files, and the entries of its solution to compute. */
         EntriesUpload: {
+            /** @description A Matrix Market or Harwell-Boeing file, optionally compressed with gzip. */
             matrix: string;
+            /** @description The right-hand side `b`: Matrix Market, or a CSV table with one column, one row, or two columns of which the first has indices or names. */
             vector?: string;
             options: components["schemas"]["EntriesOptions"];
         };

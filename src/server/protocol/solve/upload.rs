@@ -23,7 +23,8 @@ pub struct SystemUpload {
     /// A Matrix Market or Harwell-Boeing file, optionally compressed with gzip.
     #[schemars(transform = non_null, extend("contentMediaType" = "text/x-matrix-market"))]
     pub matrix: Option<String>,
-    /// The right-hand side: Matrix Market, or one number per line.
+    /// The right-hand side `b`: Matrix Market, or a CSV table with one column, one row, or two
+    /// columns of which the first has indices or names.
     #[schemars(transform = non_null, extend("contentMediaType" = "text/x-matrix-market"))]
     pub vector: Option<String>,
     /// The `x` to start from, in the same formats as `vector`. The default is zero.
@@ -37,7 +38,8 @@ pub struct SystemUpload {
     /// The nodes of `edges` that are at potential 0, one per part.
     #[schemars(transform = non_null)]
     pub ground: Option<Vec<String>>,
-    /// The current or power to inject into nodes of `edges`, one `NODE=AMOUNT` per part.
+    /// The current or power to inject into nodes of `edges`. Each part is one `NODE=AMOUNT`, or a
+    /// CSV table with the column `node` and the columns `injection`, `load` or both. They add up.
     #[schemars(transform = non_null)]
     pub inject: Option<Vec<String>>,
     #[schemars(transform = non_null)]

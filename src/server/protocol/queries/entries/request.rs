@@ -53,8 +53,11 @@ impl EntriesBody {
 /// A system as uploaded files, and the entries of its solution to compute.
 #[derive(JsonSchema)]
 pub struct EntriesUpload {
+    /// A Matrix Market or Harwell-Boeing file, optionally compressed with gzip.
     #[schemars(extend("contentMediaType" = "text/x-matrix-market"))]
     pub matrix: String,
+    /// The right-hand side `b`: Matrix Market, or a CSV table with one column, one row, or two
+    /// columns of which the first has indices or names.
     #[schemars(transform = non_null, extend("contentMediaType" = "text/x-matrix-market"))]
     pub vector: Option<String>,
     pub options: EntriesFields,
