@@ -213,10 +213,7 @@ export interface components {
         Options: {
             /** @description A name for the session, unique within the tenant: a UUID, or up to 64 letters, digits, `_`, `-` or `.`. Repeating the request returns the existing session. A live session with a name is persistent, unless it has `linger_ms`. By default, the server assigns an ID. */
             session_id?: components["schemas"]["SessionName"] | null;
-            /**
-             * @description Whether the session lasts until it is deleted, even if it has no name. Implies `live`.
-             * @default false
-             */
+            /** @description Whether the session lasts until it is deleted, even if it has no name. Implies `live`. Default: `false`. */
             persistent?: boolean | null;
             /** @description Which entries of `x` the stream contains. `all` sends every entry, and a list of indices sends those entries; either is exact once `x` is settled. `largest` sends only the largest changes, and `progress` sends no entries. The default is `all`. It becomes `largest` if `max_x_partial_entries` is a number, or if `include_solution` is false. */
             follow?: (string | components["schemas"]["Id"][]) | null;
@@ -226,44 +223,35 @@ export interface components {
             sweep?: components["schemas"]["Sweep"] | null;
             /**
              * Format: double
-             * @description Relative residual tolerance. The solve has converged when `‖b − A x‖₂ ≤ tolerance · ‖b‖₂` and each row's residual is also small relative to that row's own scale, or when rounding errors prevent a smaller residual.
-             * @default 1e-8
+             * @description Relative residual tolerance. The solve has converged when `‖b − A x‖₂ ≤ tolerance · ‖b‖₂` and each row's residual is also small relative to that row's own scale, or when rounding errors prevent a smaller residual. Default: `1e-8`.
              */
             tolerance?: number | null;
             /**
              * Format: double
-             * @description A second tolerance for live sessions, so that small updates are not lost below `tolerance`. Each row that an update reaches is solved until its residual is at most this fraction of the update's mean size, or as small as rounding errors allow. 0 disables this criterion: updates are then cheaper, but those below `tolerance` do not change `x`.
-             * @default 0.0001
+             * @description A second tolerance for live sessions, so that small updates are not lost below `tolerance`. Each row that an update reaches is solved until its residual is at most this fraction of the update's mean size, or as small as rounding errors allow. 0 disables this criterion: updates are then cheaper, but those below `tolerance` do not change `x`. Default: `0.0001`.
              */
             update_tolerance?: number | null;
             /**
              * Format: int64
-             * @description Maximum total number of iterations, over all methods used.
-             * @default 10000
+             * @description Maximum total number of iterations, over all methods used. Default: `10000`.
              */
             max_iterations?: number | null;
             /**
              * Format: int64
-             * @description Number of consecutive iterations for which an iterative method must meet `tolerance`, at most `max_iterations`. It does not apply to a direct solve, which `hybrid` may choose, or to a local relaxation. A solve ends earlier if its residual is exactly zero.
-             * @default 1
+             * @description Number of consecutive iterations for which an iterative method must meet `tolerance`, at most `max_iterations`. It does not apply to a direct solve, which `hybrid` may choose, or to a local relaxation. A solve ends earlier if its residual is exactly zero. Default: `1`.
              */
             consecutive_iterations?: number | null;
             /**
              * Format: double
-             * @description The damping factor of `jacobi` or `gauss_seidel`.
-             * @default 1
+             * @description The damping factor of `jacobi` or `gauss_seidel`. Default: `1.0`.
              */
             damping?: number | null;
             /**
              * Format: int64
-             * @description The restart length of `gmres`.
-             * @default 50
+             * @description The restart length of `gmres`. Default: `50`.
              */
             restart?: number | null;
-            /**
-             * @description Whether a solve that drifts, stagnates or diverges may be corrected, with another method if necessary.
-             * @default true
-             */
+            /** @description Whether a solve that drifts, stagnates or diverges may be corrected, with another method if necessary. Default: `true`. */
             auto_correction?: boolean | null;
             /**
              * Format: int64
@@ -279,10 +267,7 @@ export interface components {
             max_x_partial_entries?: (number | "all") | null;
             /** @description Number of iterations between `iteration_update` frames. `auto` sends them as often as the residual can be computed at little extra cost. */
             update_every?: (number | "auto") | null;
-            /**
-             * @description Whether a subscriber that follows the `largest` changes also receives the `solution` and `snapshot` frames, which hold all of `x`.
-             * @default true
-             */
+            /** @description Whether a subscriber that follows the `largest` changes also receives the `solution` and `snapshot` frames, which hold all of `x`. Default: `true`. */
             include_solution?: boolean | null;
             /**
              * Format: int64
@@ -296,35 +281,23 @@ export interface components {
              * @description Time for which a session that was opened by a streaming request waits for its subscriber to reconnect, in milliseconds. With it, a named session ends like an unnamed one.
              */
             linger_ms?: number | null;
-            /**
-             * @description How a live session merges the values that agents report for an entry of `b`.
-             * @default weighted_average
-             */
+            /** @description How a live session merges the values that agents report for an entry of `b`. Default: `weighted_average`. */
             cost_aggregation?: components["schemas"]["CostAggregation"] | null;
             /**
              * Format: int64
              * @description Time of silence after which an agent expires and its values are withdrawn, in milliseconds. An agent can set its own. By default, agents do not expire.
              */
             agent_time_to_live_ms?: number | null;
-            /**
-             * @description Whether the session stays open after it is solved, and accepts updates.
-             * @default false
-             */
+            /** @description Whether the session stays open after it is solved, and accepts updates. Default: `false`. */
             live?: boolean | null;
-            /**
-             * @description Whether validators certify the session's solutions. Implies `live`.
-             * @default false
-             */
+            /** @description Whether validators certify the session's solutions. Implies `live`. Default: `false`. */
             swarm_enabled?: boolean | null;
             /**
              * Format: double
              * @description Fraction of validators that must confirm a solution for its `convergence_signal` to report `converged`; by default, the quorum. A certificate always requires exactly the quorum.
              */
             swarm_agreement?: number | null;
-            /**
-             * @description Whether the session automatically checks its `x` by recomputing rows of the residual `b − A x`.
-             * @default true
-             */
+            /** @description Whether the session automatically checks its `x` by recomputing rows of the residual `b − A x`. Default: `true`. */
             verification_enabled?: boolean | null;
             /**
              * Format: int64
@@ -539,30 +512,22 @@ export interface components {
             session_id: components["schemas"]["SessionName"];
             /**
              * Format: int64
-             * @description Number of probes. Each probe checks a random sample of up to 100 rows.
-             * @default 10
+             * @description Number of probes. Each probe checks a random sample of up to 100 rows. Default: `10`.
              */
             probe_count?: number | null;
             rows?: components["schemas"]["Id"][] | null;
-            /** @default false */
+            /** @description Default: `false`. */
             exhaustive?: boolean | null;
-            /**
-             * @description Whether to also have the validators sign a certificate for `x` the next time that it meets the tolerance.
-             * @default false
-             */
+            /** @description Whether to also have the validators sign a certificate for `x` the next time that it meets the tolerance. Default: `false`. */
             certificate?: boolean | null;
             /** @description A value that the validators include in the signed statement, which proves that the certificate is fresh. */
             nonce?: string | null;
             /**
              * Format: int64
-             * @description With `certificate`: the maximum time to wait for a solved state and for the validators' votes, in milliseconds.
-             * @default 5000
+             * @description With `certificate`: the maximum time to wait for a solved state and for the validators' votes, in milliseconds. Default: `5000`.
              */
             wait_ms?: number | null;
-            /**
-             * @description Whether to include the solution `x` in the certificate.
-             * @default false
-             */
+            /** @description Whether to include the solution `x` in the certificate. Default: `false`. */
             include_solution?: boolean | null;
         };
         /**
@@ -714,7 +679,7 @@ export interface components {
          */
         WhatIfRequest: {
             cases: "each_edge" | components["schemas"]["WhatIfCase"][];
-            /** @default limits */
+            /** @description Default: `limits`. */
             report?: ("limits" | {
                 outputs?: "all" | components["schemas"]["EdgeId"][];
                 /** @description Entries of `x`. */
@@ -767,8 +732,7 @@ export interface components {
             output: components["schemas"]["EdgeId"];
             /**
              * Format: int64
-             * @description The length of each list of derivatives.
-             * @default 10
+             * @description The length of each list of derivatives. Default: `10`.
              */
             largest?: number | null;
         };
@@ -829,10 +793,7 @@ export interface components {
             vector?: components["schemas"]["Vector"];
             /** @description Zero-based indices of the entries of the solution `x` to compute, or labels of a session. */
             entries?: components["schemas"]["Id"][];
-            /**
-             * @description The target error bound for each requested entry of `x`, either relative to the entry or absolute. A plain number is relative.
-             * @default 0.001
-             */
+            /** @description The target error bound for each requested entry of `x`, either relative to the entry or absolute. A plain number is relative. Default: `0.001`. */
             accuracy?: (number | {
                 /** Format: double */
                 relative?: number;
@@ -846,20 +807,17 @@ export interface components {
             confidence?: number | null;
             /**
              * Format: int64
-             * @description Seed for the random walks, which are used only if `confidence` is set.
-             * @default 0
+             * @description Seed for the random walks, which are used only if `confidence` is set. Default: `0`.
              */
             seed?: number | null;
             /**
              * Format: int64
-             * @description Limit on the number of matrix and factor entries read or written. A full solve checks it only between steps.
-             * @default 17179869184
+             * @description Limit on the number of matrix and factor entries read or written. A full solve checks it only between steps. Default: `17179869184`.
              */
             max_touched_entries?: number | null;
             /**
              * Format: int64
-             * @description Time limit for computing the requested entries of `x`, in milliseconds. When it expires, the best estimates so far are returned.
-             * @default 10000
+             * @description Time limit for computing the requested entries of `x`, in milliseconds. When it expires, the best estimates so far are returned. Default: `10000`.
              */
             time_budget_ms?: number | null;
             /**
@@ -873,10 +831,7 @@ export interface components {
         EntriesOptions: {
             /** @description Zero-based indices of the entries of the solution `x` to compute, or labels of a session. */
             entries?: components["schemas"]["Id"][];
-            /**
-             * @description The target error bound for each requested entry of `x`, either relative to the entry or absolute. A plain number is relative.
-             * @default 0.001
-             */
+            /** @description The target error bound for each requested entry of `x`, either relative to the entry or absolute. A plain number is relative. Default: `0.001`. */
             accuracy?: (number | {
                 /** Format: double */
                 relative?: number;
@@ -890,20 +845,17 @@ export interface components {
             confidence?: number | null;
             /**
              * Format: int64
-             * @description Seed for the random walks, which are used only if `confidence` is set.
-             * @default 0
+             * @description Seed for the random walks, which are used only if `confidence` is set. Default: `0`.
              */
             seed?: number | null;
             /**
              * Format: int64
-             * @description Limit on the number of matrix and factor entries read or written. A full solve checks it only between steps.
-             * @default 17179869184
+             * @description Limit on the number of matrix and factor entries read or written. A full solve checks it only between steps. Default: `17179869184`.
              */
             max_touched_entries?: number | null;
             /**
              * Format: int64
-             * @description Time limit for computing the requested entries of `x`, in milliseconds. When it expires, the best estimates so far are returned.
-             * @default 10000
+             * @description Time limit for computing the requested entries of `x`, in milliseconds. When it expires, the best estimates so far are returned. Default: `10000`.
              */
             time_budget_ms?: number | null;
             /**
@@ -1028,14 +980,13 @@ export interface components {
             from_sequence?: number | null;
             /** @description The part of `x` to send, as in the options of a solve. */
             follow?: (string | components["schemas"]["Id"][]) | null;
-            /** @default true */
+            /** @description Default: `true`. */
             include_solution?: boolean | null;
             /** @description Adds `outputs` frames: `limits` for each change of an output's state, or a list of outputs for their values after each solved state. */
             outputs?: ("limits" | components["schemas"]["Id"][]) | null;
             /**
              * Format: double
-             * @description With `outputs`: how far a violated output must be inside its limits to count as within them.
-             * @default 0
+             * @description With `outputs`: how far a violated output must be inside its limits to count as within them. Default: `0`.
              */
             dead_band?: number | null;
         };
@@ -1200,30 +1151,22 @@ export interface components {
             session_id: components["schemas"]["SessionName"];
             /**
              * Format: int64
-             * @description Number of probes. Each probe checks a random sample of up to 100 rows.
-             * @default 10
+             * @description Number of probes. Each probe checks a random sample of up to 100 rows. Default: `10`.
              */
             probe_count?: number | null;
             rows?: components["schemas"]["Id"][] | null;
-            /** @default false */
+            /** @description Default: `false`. */
             exhaustive?: boolean | null;
-            /**
-             * @description Whether to also have the validators sign a certificate for `x` the next time that it meets the tolerance.
-             * @default false
-             */
+            /** @description Whether to also have the validators sign a certificate for `x` the next time that it meets the tolerance. Default: `false`. */
             certificate?: boolean | null;
             /** @description A value that the validators include in the signed statement, which proves that the certificate is fresh. */
             nonce?: string | null;
             /**
              * Format: int64
-             * @description With `certificate`: the maximum time to wait for a solved state and for the validators' votes, in milliseconds.
-             * @default 5000
+             * @description With `certificate`: the maximum time to wait for a solved state and for the validators' votes, in milliseconds. Default: `5000`.
              */
             wait_ms?: number | null;
-            /**
-             * @description Whether to include the solution `x` in the certificate.
-             * @default false
-             */
+            /** @description Whether to include the solution `x` in the certificate. Default: `false`. */
             include_solution?: boolean | null;
         };
         CancelMessage: {

@@ -165,7 +165,6 @@ fn describe(field: &Value) -> String {
             code_list(values.iter().filter(|value| !value.is_null()))
         ));
     }
-    parts.extend(field.get("default").map(|default| format!("Default: {}.", code_list([default]))));
     parts.join(" ")
 }
 

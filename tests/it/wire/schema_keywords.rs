@@ -44,8 +44,14 @@ const CHECKED_ELSEWHERE: &[&str] = &[
 ];
 
 /// Keywords that do not constrain a value.
-const ANNOTATIONS: &[&str] =
-    &["contentMediaType", "contentSchema", "default", "description", "discriminator", "examples"];
+const ANNOTATIONS: &[&str] = &[
+    "contentMediaType",
+    "contentSchema",
+    "description",
+    "discriminator",
+    "examples",
+    "x-enum-varnames",
+];
 
 #[test]
 fn request_schemas_use_only_enforced_keywords() {

@@ -57,9 +57,6 @@ pub(crate) const GET_SOLUTION: Endpoint = Endpoint {
     handler: |route| route.to(solution),
     operation: |operation| {
         use ProblemKind::*;
-        let index =
-            json!({ "type": "integer", "format": "int64", "minimum": 0, "maximum": u32::MAX });
-        let index = json!({ "anyOf": [index, { "type": "string" }] });
         let labels = json!({
             "in": "query", "name": "labels", "schema": { "type": "string" },
             "description": "Like `indices`, but every item is a label, even if it is a number.",
@@ -68,7 +65,7 @@ pub(crate) const GET_SOLUTION: Endpoint = Endpoint {
             "in": "query", "name": "indices", "style": "form", "explode": false,
             "description": format!("Return only these entries: up to {MAX_INDICES} comma-separated, zero-based \
                  indices or labels."),
-            "schema": { "type": "array", "items": index, "minItems": 1 },
+            "schema": { "type": "array", "items": { "type": "string" }, "minItems": 1 },
         });
         let binary = json!({
             "type": "string", "format": "binary",

@@ -167,15 +167,7 @@ impl<'c> Operation<'c> {
     pub fn body(mut self, media_type: &str, schema: Value) -> Self {
         use ProblemKind::*;
         self.json["requestBody"]["required"] = true.into();
-        let content = &mut self.json["requestBody"]["content"];
-        content[media_type]["schema"] = schema;
-        // Some client generators support only the first media type.
-        if let Some(content) = content.as_object_mut()
-            && let Some((name, json)) = content.shift_remove_entry("application/json")
-        {
-            content.shift_insert(0, name, json);
-        }
-
+        add_media_type(&mut self.json["requestBody"]["content"], media_type, schema);
         self.problems(&[MalformedBody, InvalidRequest, UnsupportedMediaType, NotAcceptable])
             .problems(&[BodyTooLarge, BodyTimeout, Busy])
     }
@@ -214,7 +206,7 @@ impl<'c> Operation<'c> {
     /// Documents in OpenAPI that an endpoint's response with this HTTP status can have a body of
     /// `media_type` with `schema`.
     pub fn content(mut self, status: u16, media_type: &str, schema: Value) -> Self {
-        self.response_mut(status)["content"][media_type]["schema"] = schema;
+        add_media_type(&mut self.response_mut(status)["content"], media_type, schema);
         self
     }
 
@@ -259,6 +251,17 @@ impl<'c> Operation<'c> {
 
     fn response_mut(&mut self, status: u16) -> &mut Value {
         &mut self.json["responses"][status.to_string()]
+    }
+}
+
+/// Adds a media type to the `content` of a request or response. JSON comes first, because some client
+/// generators support only the first media type.
+fn add_media_type(content: &mut Value, media_type: &str, schema: Value) {
+    content[media_type]["schema"] = schema;
+    if let Some(content) = content.as_object_mut()
+        && let Some((name, json)) = content.shift_remove_entry("application/json")
+    {
+        content.shift_insert(0, name, json);
     }
 }
 

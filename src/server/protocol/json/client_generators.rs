@@ -36,3 +36,42 @@ pub(super) fn rewrite_required_alternatives(schema: &mut Schema) {
     schema.insert("if".into(), condition);
     schema.insert("then".into(), first);
 }
+
+/// Moves the default of a request's field or parameter into its description.
+///
+/// Generated clients send every `default`, which is not the same as omitting the field. For example,
+/// a default `tolerance` in the options of a body overrides the caller's in the query, and
+/// `dead_band=0` without `outputs` is an error.
+pub(super) fn describe_default(schema: &mut Schema) {
+    let Some(default) = schema.remove("default") else { return };
+    let value = default.as_str().map_or_else(|| default.to_string(), str::to_owned);
+    let description = match schema.get("description").and_then(Value::as_str) {
+        Some(text) => format!("{text} Default: `{value}`."),
+        None => format!("Default: `{value}`."),
+    };
+    schema.insert("description".into(), description.into());
+}
+
+/// Makes a string of a query parameter that has several types, such as a number or `auto`. A Go
+/// client has a struct for such a union, and would send the name of that struct as the value.
+pub(super) fn union_as_text(parameter: &mut Schema) {
+    if parameter.remove("anyOf").is_some() {
+        parameter.insert("type".into(), "string".into());
+    }
+}
+
+/// Names the constants of an enum after it, as in `BOUND_KIND_NONE`. In a Go client, all constants
+/// share one namespace, so it would not compile if two enums had the value `none`.
+pub(super) fn name_enum_constants(name: &str, schema: &mut Value) {
+    let Some(values) = schema["enum"].as_array() else { return };
+    let mut prefix = String::new();
+    for letter in name.chars() {
+        if letter.is_ascii_uppercase() && !prefix.is_empty() {
+            prefix.push('_');
+        }
+        prefix.push(letter);
+    }
+
+    let constant = |value: &str| format!("{prefix}_{value}").replace('-', "_").to_ascii_uppercase();
+    schema["x-enum-varnames"] = values.iter().filter_map(Value::as_str).map(constant).collect();
+}

@@ -12,7 +12,10 @@ use schemars::transform::{RecursiveTransform, Transform};
 use schemars::{JsonSchema, Schema, SchemaGenerator};
 use serde_json::{Map, Value, json};
 
-use super::client_generators::{rewrite_required_alternatives, set_number_format};
+use super::client_generators::{
+    describe_default, name_enum_constants, rewrite_required_alternatives, set_number_format,
+    union_as_text,
+};
 
 const PATH: &str = "#/components/schemas/";
 
@@ -62,6 +65,7 @@ impl Components {
         RecursiveTransform(normalize_request).transform(&mut schema);
         for field in optional_fields(&mut schema) {
             non_null(field);
+            union_as_text(field);
         }
         schema.get("properties").and_then(Value::as_object).cloned().unwrap_or_default()
     }
@@ -80,6 +84,9 @@ impl Components {
         let mut used = BTreeSet::new();
         collect_references(document, &all, &mut used);
         all.retain(|name, _| used.contains(name));
+        for (name, schema) in &mut all {
+            name_enum_constants(name, schema);
+        }
         all
     }
 }
@@ -212,6 +219,7 @@ fn normalize_request(schema: &mut Schema) {
     }
     set_number_format(schema);
     rewrite_required_alternatives(schema);
+    describe_default(schema);
 }
 
 /// Normalizes a response schema. Objects forbid additional properties, and optional fields are not

@@ -1,5 +1,7 @@
 //! Checks the OpenAPI document for constructs that are valid, but break generated clients.
 
+use std::collections::BTreeSet;
+
 use serde_json::{Value, json};
 use weir_http::router::ALL_ROUTES_DOCUMENT;
 
@@ -35,7 +37,6 @@ fn every_number_has_64_bits() {
     assert!(find(|schema| has_type(schema, "number")).len() > 100);
     assert_nowhere(|schema| has_type(schema, "number") && schema["format"] != "double");
     assert_nowhere(|schema| has_type(schema, "integer") && schema["format"] != "int64");
-    assert_nowhere(|schema| schema["default"].is_u64() && !schema["default"].is_i64());
 }
 
 /// Python's generator makes a union of such an object, and drops its properties.
@@ -60,9 +61,43 @@ fn one_of_the_alternative_fields_is_still_required() {
 
 /// Some generators support only the first media type.
 #[test]
-fn json_is_the_first_media_type_of_a_request() {
-    assert_nowhere(|operation| {
-        let content = operation["requestBody"]["content"].as_object().into_iter().flatten();
+fn json_is_the_first_media_type() {
+    assert_nowhere(|request_or_response| {
+        let content = request_or_response["content"].as_object().into_iter().flatten();
         content.skip(1).any(|(media_type, _)| media_type == "application/json")
     });
+}
+
+/// A Go client would send the name of the union's struct.
+#[test]
+fn no_query_parameter_is_a_union() {
+    assert_nowhere(|parameter| {
+        let schemas = [&parameter["schema"], &parameter["schema"]["items"]];
+        let is_union = |schema: &&Value| schema.get("anyOf").or(schema.get("oneOf")).is_some();
+        parameter["in"] == "query" && schemas.iter().any(is_union)
+    });
+}
+
+/// Generated clients would send each `default`, and so override the caller's other settings.
+#[test]
+fn defaults_of_requests_are_only_described() {
+    assert_nowhere(|parameter| {
+        parameter["in"] == "query" && parameter["schema"].get("default").is_some()
+    });
+    let live = &ALL_ROUTES_DOCUMENT["components"]["schemas"]["Options"]["properties"]["live"];
+    assert_eq!(live.get("default"), None);
+    assert!(live["description"].as_str().unwrap().ends_with(" Default: `false`."));
+}
+
+/// In Go, the constants of all enums share one namespace.
+#[test]
+fn enum_constants_have_distinct_names() {
+    let mut names = BTreeSet::new();
+    for schema in ALL_ROUTES_DOCUMENT["components"]["schemas"].as_object().unwrap().values() {
+        for index in 0..schema["enum"].as_array().map_or(0, Vec::len) {
+            let name = schema["x-enum-varnames"][index].as_str().unwrap();
+            assert!(names.insert(name), "{name}");
+        }
+    }
+    assert!(names.contains("BOUND_KIND_NONE"));
 }
