@@ -223,6 +223,15 @@ setup_frameworks() { # uses the PyTorch and the scikit-sparse of the Python on t
   need_pip_packages frameworks .ci/requirements/pip/frameworks.txt
 }
 
+setup_generated_clients() {
+  need_packages default-jre-headless:java golang-gopkg-validator.v2-dev:/usr/share/gocode/src/gopkg.in/validator.v2
+  setup_python
+  need_pip_packages generators .ci/requirements/pip/generators.txt
+  # That Debian package brings Debian's Go, which is older than the generated client requires.
+  need_conda_environment go-nocgo
+  PATH=$PWD/.tools/conda/go-nocgo/bin:$PATH
+}
+
 setup_emulation() {
   [ "$(uname -sm)" = "Linux x86_64" ] || fail "emulating other processors needs Linux on x86-64"
   need_packages qemu-user:qemu-x86_64
