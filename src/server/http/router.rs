@@ -11,6 +11,7 @@ use weir_protocol::json::schema::Components;
 use weir_protocol::problem::{Problem, ProblemKind};
 
 use crate::access::{AccessControl, AccessRule, AccessRules};
+use crate::api::settlement::NO_SOLUTION;
 use crate::api::*;
 use crate::endpoint::Endpoint;
 use crate::error::{HttpProblem, method_not_allowed};
@@ -76,8 +77,8 @@ static UNLISTED: &[Endpoint] = &[
     health::HEAD_ROOT_HEALTH,
     Endpoint { method: Method::HEAD, operation: describe_head, ..health::GET_LIVENESS },
     Endpoint { method: Method::HEAD, operation: describe_head, ..monitoring::GET_METRICS },
-    Endpoint { method: Method::HEAD, operation: describe_head, ..sessions::GET_SESSION },
-    Endpoint { method: Method::HEAD, operation: describe_head, ..solution::GET_SOLUTION },
+    Endpoint { method: Method::HEAD, operation: describe_session_head, ..sessions::GET_SESSION },
+    Endpoint { method: Method::HEAD, operation: describe_solution_head, ..solution::GET_SOLUTION },
     pages::GET_DOCS,
     pages::GET_DOCS_SCRIPT,
     pages::GET_START_PAGE,
@@ -93,6 +94,14 @@ static UNLISTED: &[Endpoint] = &[
 
 fn describe_head(operation: Operation<'_>) -> Operation<'_> {
     operation.response(200, "The headers of the response to `GET`")
+}
+
+fn describe_session_head(operation: Operation<'_>) -> Operation<'_> {
+    describe_head(operation).problems(&[ProblemKind::UnknownSession])
+}
+
+fn describe_solution_head(operation: Operation<'_>) -> Operation<'_> {
+    describe_session_head(operation).problems(NO_SOLUTION)
 }
 
 fn all_endpoints() -> impl Iterator<Item = &'static Endpoint> {
