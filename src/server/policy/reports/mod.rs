@@ -5,19 +5,19 @@
 
 mod error;
 pub mod membership;
+mod merge;
 mod report;
 mod volume;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
 
 use error::MAX_LISTED_ERRORS;
 pub use error::{CostError, ReportError, ReportedEntry};
 use report::MAX_SAVED_VALUE;
 pub use report::{Action, Author, CostReport, MAX_CLOCK_SKEW, MAX_REPORTED_VALUE};
 pub use volume::ReportVolume;
+use weir_solver::Update;
 use weir_solver::advanced::MAX_VALUE;
-use weir_solver::{Change, Update};
 
 use crate::cost_merge::{AgentValue, CostAggregation};
 use crate::ids::{PublicKey, SystemVersion};
@@ -43,6 +43,13 @@ pub struct Reports {
 /// fields are unnamed to keep stored records small.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct StoredValue(pub u16, pub f64, pub f64);
+
+impl StoredValue {
+    fn agent_value(&self) -> AgentValue {
+        let &Self(_, value, confidence) = self;
+        AgentValue { value, confidence }
+    }
+}
 
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct AgentSlot {
@@ -167,13 +174,13 @@ impl Reports {
         agents.take(MAX_LISTED_ERRORS).map(|(name, _)| name.clone()).collect()
     }
 
-    /// Stores a report that has passed [`check`](Self::check) and is applied as `version`. Returns
-    /// the rows of `b` for which a value was set or withdrawn.
+    /// Stores a report that has passed [`check`](Self::check) and is applied as `version`.
     ///
     /// O(costs · agents); a withdrawal scans all values.
-    pub fn record(&mut self, report: &CostReport, version: SystemVersion) -> BTreeSet<usize> {
-        let mut changed =
-            if report.withdraws { self.withdraw(&report.agent) } else { BTreeSet::new() };
+    pub fn record(&mut self, report: &CostReport, version: SystemVersion) {
+        if report.withdraws {
+            self.withdraw(&report.agent);
+        }
         // An unknown agent's withdrawal is not authenticated, so its timestamp is not recorded.
         if report.author != Author::UnknownAgent {
             self.record_latest(report, version);
@@ -182,37 +189,6 @@ impl Reports {
             self.store_values(report);
         }
         self.members.record(report);
-        changed.extend(report.costs.iter().map(|(row, _)| *row as usize));
-        changed
-    }
-
-    /// Works like [`record`](Self::record), and returns the rows to aggregate again.
-    /// `time_to_live` is that of the session.
-    ///
-    /// Agents that fail together expire one by one, and the last would decide their entries alone.
-    /// An expiry therefore leaves an entry as it is if all of its other agents are overdue. Each of
-    /// them either expires too, or returns, which aggregates all of its entries.
-    pub fn apply(
-        &mut self,
-        report: &CostReport,
-        version: SystemVersion,
-        time_to_live: Option<Duration>,
-    ) -> BTreeSet<usize> {
-        let now = report.received_at;
-        let was_overdue = self.members.is_overdue(&report.agent, time_to_live, now);
-        let mut rows = self.record(report, version);
-
-        if let Action::Expire { .. } = report.action {
-            let slots = self.slots.iter();
-            let punctual =
-                slots.filter(|(name, _)| !self.members.is_overdue(name, time_to_live, now));
-            let punctual = BTreeSet::from_iter(punctual.map(|(_, slot)| slot.index));
-            rows.retain(|row| self.agents_of(*row).any(|index| punctual.contains(&index)));
-        } else if was_overdue && let Some(slot) = self.slots.get(&report.agent) {
-            let has_value = |row: &usize| self.agents_of(*row).any(|index| index == slot.index);
-            rows.extend(self.rows.keys().copied().filter(has_value));
-        }
-        rows
     }
 
     /// Returns the slot index of each agent that has a value for `row`.
@@ -269,20 +245,6 @@ impl Reports {
         self.slots.clear();
     }
 
-    /// Returns an update that sets `rows` of `b` to their aggregated values. Rows with no remaining
-    /// reports are left unchanged. O(rows · agents log agents).
-    pub fn merged(&self, rows: BTreeSet<usize>, aggregation: CostAggregation) -> Update {
-        let mut update = Update::default();
-        for row in rows {
-            if let Some(value) =
-                self.rows.get(&row).and_then(|stored| aggregate(stored, aggregation))
-            {
-                update.edit_b(row, Change::Set(value), None);
-            }
-        }
-        update
-    }
-
     /// Returns the deviation of each agent that has values, by the index of its slot. The parts of
     /// a sum have none. O(values · log agents).
     pub fn deviations(&self, aggregation: CostAggregation) -> BTreeMap<u16, Deviation> {
@@ -292,7 +254,8 @@ impl Reports {
         }
 
         for stored in self.rows.values() {
-            let aggregate = aggregate(stored, aggregation).expect("no list is empty");
+            let values = stored.iter().map(StoredValue::agent_value).collect();
+            let aggregate = aggregation.merge(values).expect("no list is empty");
             for &StoredValue(index, value, _) in stored {
                 let deviation = deviations.entry(index).or_default();
                 deviation.largest = deviation.largest.max((value - aggregate).abs());
@@ -313,18 +276,14 @@ impl Reports {
         self.volume().bytes
     }
 
-    /// Removes all values of `agent`, and returns their rows.
-    fn withdraw(&mut self, agent: &str) -> BTreeSet<usize> {
-        let mut changed = BTreeSet::new();
-        let Some(slot) = self.slots.remove(agent) else { return changed };
-        self.rows.retain(|row, stored| {
-            if remove_value(stored, slot.index) > 0 {
-                changed.insert(*row);
-            }
+    /// Removes all values of `agent`.
+    fn withdraw(&mut self, agent: &str) {
+        let Some(slot) = self.slots.remove(agent) else { return };
+        self.rows.retain(|_, stored| {
+            remove_value(stored, slot.index);
             stored.shrink_to_fit();
             !stored.is_empty()
         });
-        changed
     }
 
     fn store_values(&mut self, report: &CostReport) {
@@ -374,18 +333,14 @@ fn remove_value(stored: &mut Vec<StoredValue>, index: u16) -> usize {
     stored.extract_if(.., |StoredValue(owner, ..)| *owner == index).count()
 }
 
-fn aggregate(stored: &[StoredValue], aggregation: CostAggregation) -> Option<f64> {
-    let values =
-        stored.iter().map(|&StoredValue(_, value, confidence)| AgentValue { value, confidence });
-    aggregation.merge(values.collect())
-}
-
 #[cfg(test)]
 mod tests {
     use std::ops::Range;
+    use std::time::Duration;
 
     use rand::{RngExt, SeedableRng};
     use rand_chacha::ChaCha8Rng;
+    use weir_solver::Change;
 
     use super::*;
     use crate::reports::membership::Interruptions;
@@ -412,6 +367,21 @@ mod tests {
         CostReport { withdraws: true, ..report(agent, vec![]) }
     }
 
+    /// Returns the rows and values that `report` sets. The time to live is 10 s.
+    fn edits(
+        reports: &Reports,
+        report: &CostReport,
+        aggregation: CostAggregation,
+    ) -> Vec<(usize, f64)> {
+        let update = reports.merge(report, aggregation, Some(Duration::from_secs(10)));
+        let b = update.b();
+        let edits = b.iter().map(|edit| {
+            let Change::Set(value) = edit.change else { unreachable!() };
+            (edit.position.row, value)
+        });
+        edits.collect()
+    }
+
     #[test]
     fn random_reports_and_withdrawals_match_a_reference_model() {
         let mut rng = ChaCha8Rng::seed_from_u64(1);
@@ -419,6 +389,8 @@ mod tests {
         // The agent, the row and the value of each value that should be stored.
         let mut model = Vec::<(usize, u32, f64)>::new();
         let mut rejected = 0;
+        let mut sums = [0.0; 3];
+        let mut last_values = [None; 3];
         for step in 0..3_000 {
             let agent = rng.random_range(0..90);
             let row = rng.random_range(0..3);
@@ -443,45 +415,46 @@ mod tests {
                 author != agent || !report.withdraws && (costs.is_empty() || listed_row != row)
             });
             model.extend(costs.iter().map(|_| (agent, row, value)));
+            for (row, sum) in edits(&reports, &report, CostAggregation::Sum) {
+                sums[row] = sum;
+            }
+            for (row, value) in edits(&reports, &report, CostAggregation::Last) {
+                last_values[row] = Some(value);
+            }
             reports.record(&report, SystemVersion(step));
 
-            let values = model
-                .iter()
-                .filter(|(_, listed_row, _)| *listed_row == row)
-                .map(|&(.., value)| value);
-            let merged = |aggregation| {
-                reports
-                    .merged([row as usize].into(), aggregation)
-                    .b()
-                    .first()
-                    .map(|edit| edit.change)
-            };
-            assert_eq!(
-                merged(CostAggregation::Sum),
-                values.clone().reduce(|a, b| a + b).map(Change::Set)
-            );
-            assert_eq!(merged(CostAggregation::Last), values.reduce(f64::max).map(Change::Set));
+            for row in 0..3 {
+                let listed = model.iter().filter(|(_, listed_row, _)| *listed_row as usize == row);
+                let values = listed.map(|&(.., value)| value);
+                assert_eq!(sums[row], values.clone().sum::<f64>());
+                assert_eq!(last_values[row], values.reduce(f64::max).or(last_values[row]));
+            }
         }
 
         assert!(rejected > 0);
         assert!(reports.memory_bytes() > 24 * model.len() as u64);
 
         for agent in 0..90 {
-            drop(reports.record(&withdrawal(agent), SystemVersion(0)));
+            for (row, sum) in edits(&reports, &withdrawal(agent), CostAggregation::Sum) {
+                sums[row] = sum;
+            }
+            reports.record(&withdrawal(agent), SystemVersion(0));
         }
+        assert_eq!(sums.map(f64::to_bits), [0; 3]);
         assert_eq!(reports.members.active(), 0);
         assert_eq!(Reports { members: Membership::default(), ..reports }, Reports::default());
     }
 
     /// Sends the value of each agent for row 0 at its time, and checks for
-    /// expiries every second. The time to live is 10 s. Returns the last median that was set.
-    fn median_after(
+    /// expiries every second. The time to live is 10 s. Returns the last aggregate that was set.
+    fn aggregate_after(
         reports: &mut Reports,
+        aggregation: CostAggregation,
         values: &[(usize, f64, i64)],
         seconds: Range<i64>,
     ) -> Option<f64> {
         let time_to_live = Some(Duration::from_secs(10));
-        let mut median = None;
+        let mut aggregate = None;
         for second in seconds {
             let now = second * 1_000_000;
             let due = values.iter().filter(|(_, _, sent_at)| *sent_at == second);
@@ -491,14 +464,13 @@ mod tests {
 
             for entry in log {
                 let entry = CostReport { received_at: now, ..entry };
-                let rows = reports.apply(&entry, SystemVersion(0), time_to_live);
-                if let Some(edit) = reports.merged(rows, CostAggregation::Median).b().first() {
-                    let Change::Set(value) = edit.change else { unreachable!() };
-                    median = Some(value);
+                for (_, value) in edits(reports, &entry, aggregation) {
+                    aggregate = Some(value);
                 }
+                reports.record(&entry, SystemVersion(0));
             }
         }
-        median
+        aggregate
     }
 
     #[test]
@@ -511,7 +483,9 @@ mod tests {
                 [0, 1, 2].map(|agent| (agent, values[agent], rng.random_range(0..=4)));
             let mut reports = Reports::default();
 
-            assert_eq!(median_after(&mut reports, &last_reports, 0..20), Some(4.3));
+            let median =
+                aggregate_after(&mut reports, CostAggregation::Median, &last_reports, 0..20);
+            assert_eq!(median, Some(4.3));
             assert!(!reports.has_values());
         }
     }
@@ -519,12 +493,24 @@ mod tests {
     #[test]
     fn overdue_agent_that_returns_drops_the_expired_values_from_its_entries() {
         let mut reports = Reports::default();
-        assert_eq!(median_after(&mut reports, &[(0, 2.0, 0), (1, 4.0, 3)], 0..12), Some(3.0));
+        let median = CostAggregation::Median;
+        assert_eq!(
+            aggregate_after(&mut reports, median, &[(0, 2.0, 0), (1, 4.0, 3)], 0..12),
+            Some(3.0)
+        );
 
         let other_entry = CostReport { received_at: 12_000_000, ..report(1, vec![(1, 7.0)]) };
-        let rows = reports.apply(&other_entry, SystemVersion(0), Some(Duration::from_secs(10)));
 
-        assert_eq!(rows, [0, 1].into());
+        assert_eq!(edits(&reports, &other_entry, median), [(0, 4.0), (1, 7.0)]);
+    }
+
+    #[test]
+    fn sum_is_zero_once_its_agents_have_expired_together() {
+        let values = [(0, 11.0, 0), (1, 150.0, 0)];
+        let sum = |seconds| {
+            aggregate_after(&mut Reports::default(), CostAggregation::Sum, &values, 0..seconds)
+        };
+        assert_eq!([sum(10), sum(11)], [Some(161.0), Some(0.0)]);
     }
 
     #[test]

@@ -217,7 +217,7 @@ impl Solve {
         self.check_key(&*update, source.as_ref(), now)?;
         self.check_unreported(&update)?;
         self.reserve_for_update(&update)?;
-        self.commit(update, None, source)
+        self.commit(update, source)
     }
 
     /// Merges an agent's report into `b`. Returns the same as [`Self::commit`].
@@ -228,19 +228,18 @@ impl Solve {
         agents: AgentRules,
     ) -> Result<(UpdateRecord, Vec<u32>), UpdateVerdict> {
         self.go_live();
+        self.check_report(&mut report, agents)?;
+        // A departure frees space, so it must succeed over the quota too.
+        if report.next_state() == AgentState::Active {
+            self.reserve_for_history()?;
+        }
+        report.received_at = agents.now.unix_microseconds;
 
         // A merged report is valid by itself, but the offsets of edges can take it out of range.
-        let has_edges = self.solver.network().is_some_and(|network| network.has_edges());
-        let earlier_reports = has_edges.then(|| self.reports.clone());
-        let update = self.merge_report(&mut report, agents)?;
-
-        let result = self.commit(Arc::new(update), Some(report), source);
-        if result.is_err()
-            && let Some(reports) = earlier_reports
-        {
-            self.reports = reports;
-        }
-        result
+        let update = self.reports.merge(&report, agents.aggregation, agents.time_to_live);
+        let (record, nodes) = self.commit(Arc::new(update), source)?;
+        self.reports.record(&report, record.version);
+        Ok((UpdateRecord { report: Some(report), ..record }, nodes))
     }
 
     /// Applies `update` to the solver, and remembers its idempotency key. Returns its record for
@@ -248,7 +247,6 @@ impl Solve {
     fn commit(
         &mut self,
         update: Arc<Update>,
-        report: Option<Box<CostReport>>,
         source: Option<UpdateSource>,
     ) -> Result<(UpdateRecord, Vec<u32>), UpdateVerdict> {
         let (translated, nodes) = match self.solver.apply_and_translate(&update) {
@@ -267,7 +265,7 @@ impl Solve {
         if let Some(source) = source.clone() {
             self.accepted.insert(source, AppliedUpdate::new(&*update, version));
         }
-        Ok((UpdateRecord { delta: update, translated, report, source, version }, nodes))
+        Ok((UpdateRecord { delta: update, translated, report: None, source, version }, nodes))
     }
 
     /// Checks that `update` neither edits nor removes an entry of `b` that agents report.
@@ -352,22 +350,5 @@ impl Solve {
             .map_err(UpdateVerdict::Report)?;
         applied_version
             .map_or(Ok(()), |system_version| Err(UpdateVerdict::Duplicate { system_version }))
-    }
-
-    /// Records an agent's report, and returns the update that merges it into `b`.
-    fn merge_report(
-        &mut self,
-        report: &mut CostReport,
-        rules: AgentRules,
-    ) -> Result<Update, UpdateVerdict> {
-        self.check_report(report, rules)?;
-        // A departure frees space, so it must succeed over the quota too.
-        if report.next_state() == AgentState::Active {
-            self.reserve_for_history()?;
-        }
-        report.received_at = rules.now.unix_microseconds;
-        let version = SystemVersion(self.solver.version() + 1);
-        let rows = self.reports.apply(report, version, rules.time_to_live);
-        Ok(self.reports.merged(rows, rules.aggregation))
     }
 }
