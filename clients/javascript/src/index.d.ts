@@ -445,7 +445,7 @@ export interface Server {
 export interface SessionOptions {
   /** Makes the session persistent, and lets other clients open it. */
   name?: string;
-  /** How the values that agents report for an entry of `b` are combined. The default is `weighted_average`. */
+  /** How the values that agents report for an entry of `b` are combined. The default is `median`. */
   aggregation?: 'weighted_average' | 'sum' | 'median' | 'trimmed_mean' | 'last';
   /** The time of silence after which an agent expires and its values are withdrawn. By default, none expires. */
   agentTimeToLiveMs?: number;

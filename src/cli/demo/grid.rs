@@ -103,7 +103,7 @@ impl LiveGrid {
     /// Opens a session for the server's example of the European grid.
     pub(crate) async fn open(client: Client) -> Result<Self, DemoError> {
         let grid: Grid = client.get("/examples/case9241pegase.json").await?.json().await?;
-        let path = "/api/v1/sessions?live=true&cost_aggregation=median";
+        let path = "/api/v1/sessions?live=true";
         let session = client.post(path, &grid).await?.json().await?;
         Ok(Self { client, session, grid })
     }

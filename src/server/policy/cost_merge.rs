@@ -14,11 +14,11 @@ use weir_solver::ParseNameError;
 pub enum CostAggregation {
     /// The mean of the agents' values for an entry of `b`, weighted by confidence, or unweighted if
     /// all confidences are zero.
-    #[default]
     WeightedAverage,
     Sum,
     /// The middle value, or the mean of the middle two. A minority of agents cannot move it outside
     /// the range of the other values.
+    #[default]
     Median,
     /// The mean after dropping the `⌊n/3⌋` lowest and `⌊n/3⌋` highest values. Up to `⌊n/3⌋` agents
     /// cannot move it outside the range of the other values.
@@ -50,12 +50,14 @@ impl CostAggregation {
         }
     }
 
-    /// Aggregates finite `values`, given in arrival order. Returns `None` if there are none. O(n
-    /// log n).
+    /// Aggregates finite `values`, given in arrival order. Without any, a sum is 0, and the other
+    /// rules return `None`. O(n log n).
     ///
     /// Except for [`Last`](Self::Last), the result is bitwise independent of the order.
     pub fn merge(self, mut values: Vec<AgentValue>) -> Option<f64> {
-        let last = values.last()?.value;
+        let Some(&AgentValue { value: last, .. }) = values.last() else {
+            return (self == Self::Sum).then_some(0.0);
+        };
         let count = values.len();
         values.sort_by(|one, other| {
             one.value.total_cmp(&other.value).then(one.confidence.total_cmp(&other.confidence))

@@ -100,7 +100,7 @@ pub struct Options {
     #[schemars(range(min = 1, max = MAX_TIME_BUDGET.as_millis() as u64))]
     pub linger_ms: Option<u64>,
     /// How a live session merges the values that agents report for an entry of `b`.
-    #[schemars(extend("default" = defaults().stream.cost_aggregation.as_str()))]
+    #[schemars(extend("default" = defaults().stream.aggregation().as_str()))]
     pub cost_aggregation: Option<CostAggregation>,
     /// Time of silence after which an agent expires and its values are withdrawn, in milliseconds.
     /// An agent can set its own. By default, agents do not expire.
@@ -195,7 +195,7 @@ impl Options {
         set(&mut stream.update_every, self.update_every.map(UpdateEvery::from));
         set(&mut stream.feeds, self.feeds.map(initial_cursors));
 
-        set(&mut stream.cost_aggregation, self.cost_aggregation);
+        set(&mut stream.cost_aggregation, self.cost_aggregation.map(Some));
         let agent_time_to_live = self.agent_time_to_live_ms.map(Duration::from);
         set(&mut stream.agent_time_to_live, agent_time_to_live.map(Some));
         set(&mut stream.swarm_enabled, self.swarm_enabled);

@@ -46,7 +46,8 @@ pub struct StreamOptions {
     /// The feeds that a live session follows, with its position in each.
     pub feeds: Vec<FeedCursor>,
     /// How a session merges the values that several agents report for the same entry of `b`.
-    pub cost_aggregation: CostAggregation,
+    /// `None` selects the default. A stored session has the rule that it was created with.
+    pub cost_aggregation: Option<CostAggregation>,
     /// Time of silence after which an agent expires, unless it has its own. `None` means never.
     pub agent_time_to_live: Option<Duration>,
     /// Whether validators certify the session's solutions. Implies `live`.
@@ -77,7 +78,7 @@ impl Default for StreamOptions {
             linger: None,
             live: false,
             feeds: vec![],
-            cost_aggregation: CostAggregation::default(),
+            cost_aggregation: None,
             agent_time_to_live: None,
             swarm_enabled: false,
             swarm_agreement: None,
@@ -88,6 +89,10 @@ impl Default for StreamOptions {
 }
 
 impl StreamOptions {
+    pub fn aggregation(&self) -> CostAggregation {
+        self.cost_aggregation.unwrap_or_default()
+    }
+
     /// Returns the part of `x` that the subscriber that sent these options receives.
     pub fn follow(&self) -> Follow {
         Follow::from_options(self.follow.clone(), self.include_solution)

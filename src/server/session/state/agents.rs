@@ -34,7 +34,7 @@ pub(crate) struct ExpiryCheck {
 impl State {
     pub(super) fn agent_rules(&self) -> AgentRules {
         AgentRules {
-            aggregation: self.stream.cost_aggregation,
+            aggregation: self.stream.aggregation(),
             time_to_live: self.stream.agent_time_to_live,
             max_agents: self.limits.max_agents,
             now: self.wall_time(),
@@ -45,7 +45,7 @@ impl State {
         let status = MembershipStatus {
             active: self.summary.active_agents,
             departed: self.summary.departed_agents,
-            cost_aggregation: self.stream.cost_aggregation,
+            cost_aggregation: self.stream.aggregation(),
             agent_time_to_live_ms: self.stream.agent_time_to_live.map(whole_milliseconds),
         };
         (status.active + status.departed > 0).then_some(status)

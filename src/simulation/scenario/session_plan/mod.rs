@@ -438,11 +438,7 @@ impl SessionPlan {
             name: SessionName::new(&self.name).filter(|_| is_opened || self.named),
             persistent,
             feeds: feed.into_iter().filter(|_| is_opened).map(cursor).collect(),
-            cost_aggregation: self
-                .agents
-                .as_ref()
-                .and_then(AgentsPlan::aggregation)
-                .unwrap_or_default(),
+            cost_aggregation: self.agents.as_ref().and_then(AgentsPlan::aggregation),
             agent_time_to_live: self.agents.as_ref().and_then(AgentsPlan::time_to_live),
             // The session must outlive a disconnect if the client reconnects. A persistent one does anyway.
             linger: self.client.reconnects_after.filter(|_| !persistent).map(|_| LINGER),

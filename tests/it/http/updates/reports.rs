@@ -14,8 +14,8 @@ use crate::support::http::server::TestServer;
 #[test]
 fn latest_reports_are_merged_by_the_session_aggregation() {
     let server = TestServer::start();
-    // The last report replaces the first, which leaves the values 90, 9, 2, −7 and 1. By default, they
-    // are averaged with their confidences as weights.
+    // The last report replaces the first, which leaves the values 90, 9, 2, −7 and 1. Only the
+    // weighted average uses the confidences.
     let reports = [
         ("0", 500.0, 1.0),
         ("1", 90.0, 0.25),
@@ -25,7 +25,8 @@ fn latest_reports_are_merged_by_the_session_aggregation() {
         ("0", 1.0, 0.75),
     ];
     for (aggregation, merged) in [
-        (None, 11.5),
+        (None, 2.0),
+        (Some("weighted_average"), 11.5),
         (Some("sum"), 95.0),
         (Some("median"), 2.0),
         (Some("trimmed_mean"), 4.0),
@@ -115,7 +116,8 @@ fn withdrawal_frees_the_agent_slot_and_its_entries() {
     assert_eq!(problem["errors"][0]["found"], "entry 0, reported by `meter-0`, `meter-64`");
 
     session.send(&json!([withdrawal("meter-0"), withdrawal("meter-64"), update]));
-    session.assert_first_cost(7.0);
+    // The sum of no reports is 0, and the update adds 2.
+    session.assert_first_cost(2.0);
 }
 
 #[test]

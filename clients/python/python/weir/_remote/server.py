@@ -103,7 +103,7 @@ class Server(Client):
         feeds : str or iterable of str, optional
             Names of up to 8 feeds whose later updates the system applies; see :meth:`feed`. The system is then shared.
         aggregation : {"weighted_average", "sum", "median", "trimmed_mean", "last"}, optional
-            How the values of :meth:`RemoteLive.report` are combined. Default is ``"weighted_average"``.
+            How the values of :meth:`RemoteLive.report` are combined. Default is ``"median"``.
         agent_time_to_live : float, optional
             Seconds of silence after which an agent expires and its values are withdrawn. By default, none expires.
         certified : bool, optional

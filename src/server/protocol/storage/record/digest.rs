@@ -14,6 +14,7 @@ use crate::solve::options::NO_MEMORY_LIMIT;
 use crate::stream::options::StreamOptions;
 
 // What a digest contains for options that a request omits. These stay if the defaults change.
+const IMPLIED_AGGREGATION: CostAggregation = CostAggregation::WeightedAverage;
 const IMPLIED_MEMORY_BYTES: u64 = 4 << 30;
 const IMPLIED_VERIFICATION_INTERVAL: u64 = 100;
 
@@ -95,7 +96,7 @@ fn add_stream_options(input: &mut DigestInput, stream: &StreamOptions) {
         UpdateEvery::Auto => None,
         UpdateEvery::Every(iterations) => Some(iterations.get()),
     };
-    let cost_aggregation: u32 = match cost_aggregation {
+    let cost_aggregation: u32 = match cost_aggregation.unwrap_or(IMPLIED_AGGREGATION) {
         CostAggregation::WeightedAverage => 0,
         CostAggregation::Sum => 1,
         CostAggregation::Median => 2,

@@ -94,7 +94,7 @@ pub(super) fn stream_options() -> StreamOptions {
         linger: Some(Duration::from_secs(900)),
         live: true,
         feeds: cursors(),
-        cost_aggregation: CostAggregation::TrimmedMean,
+        cost_aggregation: Some(CostAggregation::TrimmedMean),
         agent_time_to_live: Some(Duration::from_secs(5)),
         swarm_enabled: true,
         swarm_agreement: Some(0.95),

@@ -241,7 +241,7 @@ impl OldStreamOptions {
             linger: self.linger,
             live: self.live,
             feeds: decode_cursors(self.feeds)?,
-            cost_aggregation: self.cost_aggregation.into(),
+            cost_aggregation: Some(self.cost_aggregation.into()),
             agent_time_to_live: additional.agent_time_to_live,
             swarm_enabled: self.swarm_enabled,
             swarm_agreement: self.swarm_agreement,
