@@ -19,7 +19,8 @@ import pytest
 import weir
 from helpers import find_binary
 from test_connecting import check_solve_and_live
-from weir._remote.http import Address
+from weir._remote.connection import Connection
+from weir._remote.http import Address, ConnectionLost
 
 KEY = "a-key-that-only-the-test-server-may-see"
 PROXY = "http://proxy.test:3128"
@@ -174,6 +175,25 @@ def test_connect_fails_if_the_proxy_cannot_find_the_server(scheme, monkeypatch):
             weir.connect(f"{scheme}://mistyped.test")
     assert raised.value.reason == "unreachable"
     assert "secret" not in str(raised.value)
+
+
+@pytest.mark.parametrize(
+    "rest", [b"content-length: 2\r\n\r\n{}", b"transfer-encoding: chunked\r\n\r\n2\r\n{}\r\n0\r\n"]
+)
+def test_response_that_is_cut_at_any_byte_is_a_lost_connection(rest):
+    response = b"HTTP/1.1 200 OK\r\ncontent-type: application/json\r\n" + rest
+
+    class Cut(socketserver.StreamRequestHandler):
+        def handle(self):
+            length = int(self.rfile.readline().split()[1].lstrip(b"/"))
+            while self.rfile.readline().strip():
+                pass
+            self.wfile.write(response[:length])
+
+    with serving(Cut) as location:
+        for length in range(len(response)):
+            with pytest.raises(ConnectionLost):
+                Connection(Address(location)).request("GET", f"/{length}").read()
 
 
 def test_key_is_not_replaced_by_netrc_or_sent_after_a_redirect(monkeypatch, tmp_path):

@@ -6,12 +6,13 @@ not abort a long poll. Its connections also follow no redirects, retry nothing a
 
 from __future__ import annotations
 
+import http.client
+import io
 import socket
 import ssl
 import weakref
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
-from http.client import HTTPException
 from typing import Any, TypeVar
 from urllib.parse import unquote
 
@@ -38,7 +39,7 @@ SOCKET_OPTIONS = [
     *((socket.IPPROTO_TCP, getattr(socket, name), value) for name, value in KEEPALIVE.items() if hasattr(socket, name)),
 ]
 
-IO_ERRORS = (OSError, HTTPException, HTTPError, ValueError)
+IO_ERRORS = (OSError, http.client.HTTPException, HTTPError, ValueError)
 """Using a socket that another thread has closed can raise `ValueError`."""
 
 CERTIFICATE_HINTS = {
@@ -71,9 +72,10 @@ class Connection:
         weakref.finalize(self, self._http.close).atexit = False
         # An automatic reconnect would skip the tunnel, and send the key to the proxy itself.
         self._http.auto_open = False
+        self._http.response_class = _CompleteResponse
 
         self._prefix = address.path
-        self._headers = {"authorization": f"Bearer {address.key}"} if address.key else {}
+        self._headers = {"Authorization": f"Bearer {address.key}"} if address.key else {}
         if address.proxy and address.uses_tls:
             self._http.set_tunnel(address.host, address.port, _proxy_headers(address), address.proxy.scheme)
         elif address.proxy:
@@ -102,9 +104,10 @@ class Connection:
         self, method: str, target: str, body: Sequence[bytes] = (), content_type: str = "", accept: str = "*/*"
     ) -> Response:
         """Send a request whose body is the concatenation of `body`, and read the response headers."""
-        headers = self._headers | {"accept": accept, "content-length": str(sum(map(len, body)))}
+        # Some proxies overlook a header in lowercase, and add a second one.
+        headers = self._headers | {"Accept": accept, "Content-Length": str(sum(map(len, body)))}
         if body:
-            headers["content-type"] = content_type
+            headers["Content-Type"] = content_type
 
         def exchange() -> HTTPResponse:
             # A server can reject a body before it has received all of it. Otherwise, reading the response fails.
@@ -173,6 +176,22 @@ class Response:
         while line := self._connection.closing_on_error(next, lines, b""):
             yield line
         self._connection.is_response_consumed = True
+
+
+class _CompleteLines(io.BufferedReader):
+    def readline(self, size: int | None = -1, /) -> bytes:
+        line = super().readline(size)
+        if not line.endswith(b"\n") and len(line) != size:
+            raise ConnectionResetError("the connection was closed before the end of the response")
+        return line
+
+
+class _CompleteResponse(http.client.HTTPResponse):
+    """Fails if the connection closes within the headers. Its base class would take that for their end."""
+
+    def begin(self) -> None:
+        self.fp = _CompleteLines(self.fp.detach())
+        super().begin()
 
 
 def _unconnected(address: Address) -> HTTPConnection:

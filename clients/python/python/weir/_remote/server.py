@@ -295,5 +295,7 @@ def connect(
             raise ServerError(f"cannot connect to {address.route}: {error}", "unreachable", hint) from error
     except ConnectionLost as error:
         hint = "check that the server is running, and the scheme, host and port of the URL in weir.connect"
+        if server.address().proxy:
+            hint = f"check the URL and the password of the proxy in HTTP_PROXY or HTTPS_PROXY; then {hint}"
         raise ServerError(str(error), "unreachable", hint) from error
     return server
