@@ -281,7 +281,7 @@ export interface components {
              * @description Time for which a session that was opened by a streaming request waits for its subscriber to reconnect, in milliseconds. With it, a named session ends like an unnamed one.
              */
             linger_ms?: number | null;
-            /** @description How a live session merges the values that agents report for an entry of `b`. Default: `weighted_average`. */
+            /** @description How a live session merges the values that agents report for an entry of `b`. Default: `median`. */
             cost_aggregation?: components["schemas"]["CostAggregation"] | null;
             /**
              * Format: int64
@@ -2194,6 +2194,8 @@ export interface components {
             subscribers: number;
             /** Format: double */
             memory_usage_mb: number;
+            /** @description The warnings about the request that has created the session, such as the ignored columns of a table. Only the response to that request has them. */
+            warnings?: components["schemas"]["Warning"][];
         };
         /** @description The change of a session's owner, after the previous one has failed or released it. */
         SessionTakeover: {

@@ -87,6 +87,7 @@ async fn create(
     access.authorize()?;
     let prepared = access.decoder.read_session(&request, payload, &options).await?;
     access.revalidate().await?;
+    let warnings = prepared.warnings.clone();
     let (opened, creation) = open_session(&access, prepared, None).await?;
     let session = opened.session;
 
@@ -116,7 +117,7 @@ async fn create(
         let url = format!("{}{path}\n", base_url(&request));
         return Ok(created.content_type("text/plain").body(url));
     }
-    Ok(created.json(status))
+    Ok(created.json(SessionStatus { warnings, ..status }))
 }
 
 pub(crate) const GET_SESSION: Endpoint = Endpoint {

@@ -12,6 +12,7 @@ use super::{
 };
 use crate::feeds::FeedCursor;
 use crate::json::is_default;
+use crate::problem::warning::Warning;
 use crate::stream::frame::{EndReason, StreamError};
 use crate::values::timestamp::Timestamp;
 
@@ -121,6 +122,10 @@ pub struct SessionStatus {
     pub flops: u64,
     pub subscribers: usize,
     pub memory_usage_mb: f64,
+    /// The warnings about the request that has created the session, such as the ignored columns of
+    /// a table. Only the response to that request has them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<Warning>,
 }
 
 impl SessionStatus {

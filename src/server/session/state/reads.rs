@@ -325,6 +325,7 @@ impl State {
             flops: self.progress.flops,
             subscribers: self.subscribers.count(),
             memory_usage_mb: self.memory_usage_mb(),
+            warnings: vec![],
         }
     }
 }

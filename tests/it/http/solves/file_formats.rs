@@ -147,7 +147,10 @@ fn unknown_column_of_an_edge_table_causes_a_warning() {
     let edges = &b"from,to,ohm,length\na,0,2,5"[..];
     let parts = [("edges", edges), ("ground", b"0"), ("inject", b"a=1")];
     let opened = post_form(&server, SOLVE, &parts).frames().next().unwrap();
-    assert!(opened["warnings"].to_string().contains("`length`"), "{opened}");
+    let created = post_form(&server, "POST /api/v1/sessions", &parts).json();
+    for response in [opened, created] {
+        assert!(response["warnings"].to_string().contains("`length`"), "{response}");
+    }
 }
 
 #[test]
@@ -162,7 +165,7 @@ fn misnamed_column_or_part_is_rejected_with_a_suggestion() {
         ("maximum", "ground", "max"),
         ("Min Flow", "ground", "min"),
         ("limt", "ground", "limit"),
-        ("rating_mw", "ground", "limit"),
+        ("capacity", "ground", "limit"),
         ("ofset", "ground", "offset"),
         ("names", "ground", "name"),
         ("max", "grounds", "ground"),
