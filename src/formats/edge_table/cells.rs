@@ -105,10 +105,9 @@ impl Cells<'_> {
 
     /// Reads a positive number that must be there if the table has the `column`.
     fn required_factor(&self, column: Option<usize>) -> Result<f64, TableError> {
-        match (column, self.text(column)) {
-            (Some(column), None) => Err(self.invalid(column, "a number above 0")),
-            _ => self.factor(column),
-        }
+        let Some(column) = column else { return Ok(1.0) };
+        let factor = self.mark.parse(self.row.cell(column)).filter(|factor| *factor > 0.0);
+        factor.ok_or_else(|| self.invalid(column, "a number above 0"))
     }
 
     /// Reads the conductance, resistance or reactance of one whole line.

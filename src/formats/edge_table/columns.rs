@@ -3,7 +3,6 @@
 
 use super::unapplied::{OF_ALL_EDGES, OF_GRID_EDGES, UnappliedColumns};
 use super::voltage::VoltageColumns;
-use crate::spelling::closest;
 use crate::table::{Row, Table, TableError, column_key, column_words};
 
 /// The names of one meaning. A name of a later list counts only if none of an earlier list is there:
@@ -31,38 +30,6 @@ const TAP: &[&str] = &["tap", "tapratio"];
 /// The columns that PyPSA writes only if a table can have transformers.
 const PYPSA_TRANSFORMER: &[&str] =
     &["tapratio", "tapside", "tapposition", "phaseshift", "model", "component"];
-
-/// The optional columns, each with the words by which other tables name it.
-const OPTIONAL_COLUMNS: [(&str, &[&str]); 8] = [
-    ("max", &["max", "maximum", "upper"]),
-    ("min", &["min", "minimum", "lower"]),
-    ("limit", &["limit", "limits", "capacity", "rating", "rate", "lim", "smax", "pmax"]),
-    ("offset", &["offset", "offsets"]),
-    ("name", &[]),
-    ("status", &["status"]),
-    ("tap_ratio", &["tap"]),
-    ("parallel", &[]),
-];
-
-/// Columns of the grid tools that resemble an optional column, but change no DC power flow.
-const UNRELATED: [&str; 16] = [
-    "angmin",
-    "angmax",
-    "muangmin",
-    "muangmax",
-    "rateb",
-    "ratec",
-    "vangmin",
-    "vangmax",
-    "snommin",
-    "snommax",
-    "phaseshiftmin",
-    "phaseshiftmax",
-    "mulower",
-    "muupper",
-    "maxika",
-    "maxloadingpercent",
-];
 
 /// What the column that gives the weight holds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -112,23 +79,22 @@ pub(super) fn find_table(text: &str) -> Result<Table<'_>, TableError> {
         .ok_or_else(|| Table::header_error(text, 3, EXPECTED_HEADER))
 }
 
-fn missing_columns(header: &Row) -> TableError {
-    let found = header.list_columns(|_| true).unwrap_or_default();
-    TableError::unexpected(header.line, EXPECTED_HEADER, found)
+fn missing_weight(header: &Row) -> TableError {
+    let expected = "one of the columns `weight`, `siemens`, `ohm`, `x` or `reactance`";
+    TableError::unexpected(header.line, expected, header.list_columns(|_| true).unwrap_or_default())
 }
 
 impl Columns {
-    /// Assigns the meanings.
+    /// Assigns the meanings in a `header` from [`find_table`].
     ///
     /// # Errors
     /// Fails if a column is missing or seems misnamed, or two compete for a meaning.
     pub(super) fn find(header: &Row) -> Result<Self, TableError> {
-        let required = |column: Option<usize>| column.ok_or_else(|| missing_columns(header));
         let own = |name: &str| header.find_column(&format!("`{name}`"), &[&[name]]);
-        let from = required(header.find_column("the first node", FROM)?)?;
-        let to = required(header.find_column("the second node", TO)?)?;
+        let from = header.find_column("the first node", FROM)?.expect("the header has both ends");
+        let to = header.find_column("the second node", TO)?.expect("the header has both ends");
         let is_pypsa = column_key(header.cell(from)) == "bus0";
-        let mut value = required(find_value(header)?)?;
+        let mut value = find_value(header)?.ok_or_else(|| missing_weight(header))?;
         if is_pypsa && column_key(header.cell(value)) == "x" {
             value = find_pypsa_reactance(header, value)?;
         }
@@ -165,6 +131,7 @@ impl Columns {
             carrier: own("carrier")?.filter(|_| is_pypsa && quantity == Quantity::Reactance),
         };
         columns.reject_misnamed(header)?;
+        columns.reject_rating_as_max(header)?;
         Ok(columns)
     }
 
@@ -199,38 +166,27 @@ impl Columns {
         }
     }
 
-    /// Returns whether the table is PyPSA's, and nothing shows its voltages or its transformers.
-    pub(super) fn assumes_lines(&self, header: &Row) -> bool {
+    /// Returns warnings about what the table may mean to say, but does not.
+    pub(super) fn warnings(&self, header: &Row) -> impl Iterator<Item = String> {
         let is_x = column_key(header.cell(self.value)) == "x";
-        self.is_pypsa && is_x && self.voltage.applied.is_none()
-    }
-
-    fn reject_misnamed(&self, header: &Row) -> Result<(), TableError> {
-        let found = [
-            self.max,
-            self.min,
-            self.limit,
-            self.offset,
-            self.name,
-            self.status,
-            self.tap,
-            self.parallel,
+        let is_one_sided = self.max.is_some() && self.min.is_none();
+        let warnings = [
+            (
+                self.is_pypsa && is_x && self.voltage.applied.is_none(),
+                "took all rows for lines of one voltage level; for transformers or several levels, \
+                 call PyPSA's `calculate_dependent_values()` before the export",
+            ),
+            (
+                header.has_column(&["stdtype"]) && self.length.is_some(),
+                "pandapower's table of lines has no switches or transformers; if the grid has any, \
+                 use `weir.from_pandapower` in Python",
+            ),
+            (
+                is_one_sided && self.quantity == Quantity::Reactance,
+                "`max` bounds the flow in one direction only; name a rating `limit`",
+            ),
         ];
-        let missing = OPTIONAL_COLUMNS.iter().zip(found).filter(|(_, column)| column.is_none());
-        let missing = Vec::from_iter(missing.map(|((name, _), _)| *name));
-        let used = self.used();
-
-        for (column, name) in header.cells().enumerate() {
-            let key = column_key(name);
-            if used.contains(&column) || UNRELATED.contains(&&*key) {
-                continue;
-            }
-            if let Some(intended) = intended_column(name, &missing) {
-                let found = format!("{name:.40}");
-                return Err(TableError::MisnamedColumn { line: header.line, found, intended });
-            }
-        }
-        Ok(())
+        warnings.into_iter().filter(|(applies, _)| *applies).map(|(_, warning)| warning.to_owned())
     }
 }
 
@@ -305,18 +261,4 @@ fn find_pypsa_reactance(header: &Row, x: usize) -> Result<usize, TableError> {
         reason: "the `x` of a PyPSA transformer is per unit of its own `s_nom`; call \
                  `calculate_dependent_values()` before the export, which adds `x_pu`",
     })
-}
-
-/// Returns the column among `missing` of which `name` is a misspelling, or has a synonym as a word.
-fn intended_column(name: &str, missing: &[&'static str]) -> Option<&'static str> {
-    let words = name.split(|character: char| !character.is_ascii_alphabetic());
-    let has_synonym = |(column, synonyms): &(&str, &[&str])| {
-        missing.contains(column)
-            && words
-                .clone()
-                .any(|word| synonyms.iter().any(|synonym| synonym.eq_ignore_ascii_case(word)))
-    };
-    // `state` and `station` are near `status`, but are seldom meant as that.
-    let misspelled = closest(name, missing).filter(|column| *column != "status");
-    misspelled.or_else(|| Some(OPTIONAL_COLUMNS.into_iter().find(has_synonym)?.0))
 }

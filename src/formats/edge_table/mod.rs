@@ -5,6 +5,7 @@
 
 mod cells;
 mod columns;
+mod misnamed;
 mod node_values;
 mod nodes;
 mod unapplied;
@@ -161,6 +162,7 @@ impl EdgeTable {
         if row_count == 0 {
             return Err(TableError::unexpected(header.line, "rows below the header", "none"));
         }
+        unapplied.finish(header)?;
         check_comment_marks(&edges, &nodes, columns.ends)?;
 
         let used = columns.used();
@@ -173,11 +175,7 @@ impl EdgeTable {
                 "line {line}: a `limit` of 0 means none; to allow no flow, set `min` and `max` to 0"
             )
         }));
-        warnings.extend(columns.assumes_lines(header).then(|| {
-            "took all rows for lines of one voltage level; for transformers or several levels, call \
-             PyPSA's `calculate_dependent_values()` before the export"
-                .to_owned()
-        }));
+        warnings.extend(columns.warnings(header));
         Ok(Self { nodes, used_columns, warnings, edges, flow_unit })
     }
 

@@ -2,7 +2,7 @@
 
 use super::cells::Cells;
 use super::columns::{OUTAGE, STATUS};
-use super::unapplied::{OF_INJECTIONS, UnappliedColumns};
+use super::unapplied::{OF_GENERATION, OF_INJECTIONS, OF_LOADS, UnappliedColumns};
 use super::{EdgeTable, Injection};
 use crate::table::{self, Row, Table, TableError, is_number, quoted};
 use crate::vector_table::without_formula_prefix;
@@ -62,7 +62,8 @@ impl EdgeTable {
         let is_ignored = |column| {
             column != columns.node && !flags.contains(&Some(column)) && !numeric.contains(&column)
         };
-        let mut unapplied = UnappliedColumns::find(header, &[OF_INJECTIONS], is_ignored);
+        let sign = if columns.injection.is_some() { OF_GENERATION } else { OF_LOADS };
+        let mut unapplied = UnappliedColumns::find(header, &[OF_INJECTIONS, sign], is_ignored);
 
         let mut injections = vec![];
         let mut at_ground = None;
@@ -90,6 +91,7 @@ impl EdgeTable {
             Ok(())
         })?;
 
+        unapplied.finish(header)?;
         if !has_rows {
             return Err(TableError::unexpected(header.line, "rows below the header", "none"));
         }
@@ -202,7 +204,8 @@ fn find_injections(text: &str) -> Result<(Table<'_>, Columns), TableError> {
         }
         _ => {
             let expected = "a header with the columns `node`, and `injection` (positive into the \
-                            node) or `load` (positive out of it)";
+                            node) or `load` (positive out of it), to which `p_mw` or `p_set` \
+                            must be renamed";
             Err(Table::header_error(text, 2, expected))
         }
     }

@@ -21,10 +21,10 @@ enum Neutral {
     SameFlag,
 }
 
-/// Words that make a column something else, as in `angle_max`, `Load ID` or `Load Mvar`.
-const OTHER_WORDS: [&str; 16] = [
-    "max", "min", "maximum", "minimum", "limit", "id", "name", "type", "cost", "lam", "area",
-    "zone", "q", "var", "kvar", "mvar",
+/// Words that make a column something else, as in `angle_max`, `X/R ratio` or `Load Mvar`.
+const OTHER_WORDS: &[&str] = &[
+    "nom", "percent", "diff", "loading", "mu", "max", "min", "maximum", "minimum", "limit", "id",
+    "name", "type", "cost", "peak", "r", "lam", "area", "zone", "q", "var", "kvar", "mvar",
 ];
 
 const SHIFT_REASON: &str = "the flow that a phase shift causes depends on the base power, which the \
@@ -37,7 +37,8 @@ const STATUS: Meaning = Meaning {
         "switch", "breaker", "outage",
     ],
     neutral: Neutral::SameFlag,
-    reason: "it seems to switch rows off; rename it to `status` or `out_of_service`, or remove it",
+    reason: "it seems to switch rows off; rename it to `status` if true means in service, or to \
+             `out_of_service` if false does, or else remove it",
 };
 
 pub(super) const OF_ALL_EDGES: &[Meaning] = &[
@@ -70,7 +71,7 @@ pub(super) const OF_INJECTIONS: &[Meaning] = &[
             "injection",
             "load",
             "demand",
-            "p",
+            "set",
             "pd",
             "pg",
             "gs",
@@ -82,19 +83,31 @@ pub(super) const OF_INJECTIONS: &[Meaning] = &[
                  `load`, in their unit, and remove it",
     },
     Meaning {
-        words: &["scaling", "sign"],
+        words: &["scaling"],
         neutral: Neutral::Numbers(&[1.0]),
         reason: "it seems to multiply the injection; apply it to the values, and remove it",
     },
 ];
 
+const SIGN_REASON: &str = "in PyPSA, it is −1 for a load and 1 for a generator; put each amount into \
+                           the column `load` or `injection`, and remove it";
+pub(super) const OF_LOADS: &[Meaning] =
+    &[Meaning { words: &["sign"], neutral: Neutral::Numbers(&[-1.0]), reason: SIGN_REASON }];
+pub(super) const OF_GENERATION: &[Meaning] =
+    &[Meaning { words: &["sign"], neutral: Neutral::Numbers(&[1.0]), reason: SIGN_REASON }];
+
 /// The columns of a table that must have no effect, from left to right.
-pub(super) struct UnappliedColumns(Vec<UnappliedColumn>);
+pub(super) struct UnappliedColumns {
+    columns: Vec<UnappliedColumn>,
+    rows: usize,
+}
 
 struct UnappliedColumn {
     column: usize,
     meaning: &'static Meaning,
-    first_flag: Option<bool>,
+    /// The first flag, and its line.
+    first_flag: Option<(usize, bool)>,
+    filled_cells: usize,
 }
 
 impl UnappliedColumns {
@@ -108,37 +121,49 @@ impl UnappliedColumns {
             let words = column_words(header.cell(column));
             let has_any = |list: &[&str]| words.iter().any(|word| list.contains(&&**word));
             let meaning = meanings.iter().copied().flatten().find(|known| has_any(known.words))?;
-            (!has_any(&OTHER_WORDS)).then_some(UnappliedColumn {
+            (!has_any(OTHER_WORDS)).then_some(UnappliedColumn {
                 column,
                 meaning,
                 first_flag: None,
+                filled_cells: 0,
             })
         };
-        Self(
-            (0..header.width())
-                .filter(|&column| is_ignored(column))
-                .filter_map(recognize)
-                .collect(),
-        )
+        let ignored = (0..header.width()).filter(|&column| is_ignored(column));
+        Self { columns: ignored.filter_map(recognize).collect(), rows: 0 }
     }
 
     /// Checks the next row. O(row).
     pub(super) fn check(&mut self, header: &Row, row: &Row) -> Result<(), TableError> {
-        for unapplied in self.0.iter_mut().take_while(|unapplied| unapplied.column < row.width()) {
-            if unapplied.has_effect(row.cell(unapplied.column)) {
-                return Err(TableError::Unsupported {
-                    line: row.line,
-                    column: format!("{:.40}", header.cell(unapplied.column)),
-                    reason: unapplied.meaning.reason,
-                });
+        self.rows += 1;
+        for unapplied in
+            self.columns.iter_mut().take_while(|unapplied| unapplied.column < row.width())
+        {
+            if unapplied.has_effect(row) {
+                return Err(unapplied.error(header, row.line));
             }
         }
         Ok(())
     }
+
+    /// Rejects a column with flags in some rows only, such as `open` beside empty cells.
+    pub(super) fn finish(self, header: &Row) -> Result<(), TableError> {
+        let mut incomplete =
+            self.columns.iter().filter(|unapplied| unapplied.filled_cells < self.rows);
+        let error =
+            incomplete.find_map(|unapplied| Some(unapplied.error(header, unapplied.first_flag?.0)));
+        error.map_or(Ok(()), Err)
+    }
 }
 
 impl UnappliedColumn {
-    fn has_effect(&mut self, cell: &str) -> bool {
+    fn error(&self, header: &Row, line: usize) -> TableError {
+        let column = format!("{:.40}", header.cell(self.column));
+        TableError::Unsupported { line, column, reason: self.meaning.reason }
+    }
+
+    fn has_effect(&mut self, row: &Row) -> bool {
+        let cell = row.cell(self.column);
+        self.filled_cells += usize::from(!cell.is_empty());
         match (self.meaning.neutral, parse_with_either_mark(cell)) {
             (Neutral::Numbers(neutral), Some(number)) => !neutral.contains(&number),
             // A number with its unit, such as `30°`.
@@ -146,9 +171,8 @@ impl UnappliedColumn {
                 cell.starts_with(|first: char| first.is_ascii_digit() || "+-−".contains(first))
                     && cell.contains(|digit| ('1'..='9').contains(&digit))
             }
-            (Neutral::SameFlag, _) => {
-                parse_flag(cell).is_some_and(|flag| *self.first_flag.get_or_insert(flag) != flag)
-            }
+            (Neutral::SameFlag, _) => parse_flag(cell)
+                .is_some_and(|flag| self.first_flag.get_or_insert((row.line, flag)).1 != flag),
         }
     }
 }

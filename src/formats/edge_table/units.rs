@@ -31,7 +31,7 @@ impl FlowUnit {
             let reason = "the flows of a grid are powers; convert the column to their unit, as \
                           √3 × kV × kA does for a current";
             for &column in &flows {
-                require_unit(header, column, &["w", "mw", "mva", "pu"], reason)?;
+                require_unit(header, column, &["w", "kw", "mw", "kva", "mva", "pu"], reason)?;
             }
         }
         Self::default().with_columns(header, &flows)
@@ -48,12 +48,13 @@ impl FlowUnit {
     ) -> Result<Self, TableError> {
         for &column in columns {
             let reason = "a flow is a current or a power; convert the column to one";
-            require_unit(header, column, &["a", "w", "mw", "mva", "pu"], reason)?;
+            let units = ["a", "amps", "ka", "w", "kw", "mw", "kva", "mva", "pu"];
+            require_unit(header, column, &units, reason)?;
             let name = header.cell(column);
             let Some(unit) = column_unit(name) else { continue };
 
             // A DC power flow has no reactive power.
-            let unit = unit.replace("mva", "mw");
+            let unit = unit.replace("va", "w").replace("amps", "a");
             let (first_unit, first_name) =
                 self.0.get_or_insert_with(|| (unit.clone(), quoted(name)));
             if *first_unit != unit {

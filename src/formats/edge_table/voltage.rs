@@ -6,18 +6,22 @@
 use super::cells::Cells;
 use crate::table::{Row, TableError, column_key, column_unit, parse_with_either_mark, quoted};
 
-/// The names of a nominal voltage, besides those that end with `kv`.
-const VOLTAGE: [&str; 9] = [
+/// The names of a nominal voltage.
+const NOMINAL: &[&str] = &[
     "voltage",
+    "voltagev",
     "voltagelevel",
     "voltlvl",
     "nominalvoltage",
     "ratedvoltage",
     "basevoltage",
+    "vbase",
     "vnom",
     "vn",
     "un",
 ];
+/// What else names it before or after `kv`.
+const BESIDE_KV: &[&str] = &["", "u", "v", "base", "level", "nom", "nominal", "rated"];
 
 /// The relative difference that rounding can cause between two rows of one level.
 const ROUNDING: f64 = 0.02;
@@ -53,20 +57,34 @@ fn unit(header: &Row, reactance: usize) -> Option<Unit> {
     }
 }
 
+fn is_nominal(key: &str) -> bool {
+    match key.strip_prefix("kv").or_else(|| key.strip_suffix("kv")) {
+        Some(rest) => NOMINAL.contains(&rest) || BESIDE_KV.contains(&rest),
+        None => NOMINAL.contains(&key),
+    }
+}
+
 impl VoltageColumns {
     /// Finds the columns that matter for the column `reactance`.
     pub(super) fn find(header: &Row, reactance: usize) -> Self {
-        let is_voltage = |&column: &usize| {
-            let key = column_key(header.cell(column));
-            VOLTAGE.contains(&&*key) || key.ends_with("kv")
-        };
-        let voltages = Vec::from_iter((0..header.width()).filter(is_voltage));
-        match (unit(header, reactance), &voltages[..]) {
+        let keys = header.cells().map(column_key).enumerate();
+        // A voltage per unit is about 1 at every level.
+        let keys =
+            keys.filter(|&(column, _)| column_unit(header.cell(column)).as_deref() != Some("pu"));
+        let voltages =
+            Vec::from_iter(keys.filter(|(_, key)| is_nominal(key) || key.ends_with("kv")));
+        let nominal = Vec::from_iter(voltages.iter().filter(|(_, key)| is_nominal(key)));
+
+        match (unit(header, reactance), &nominal[..]) {
             (Some(Unit::PerUnit), _) => Self::default(),
-            (Some(Unit::Ohm), &[voltage]) => Self { applied: Some(voltage), ..Self::default() },
-            (Some(Unit::Ohm) | None, _) => {
-                Self { applied: None, uniform: voltages, per_unit: header.columns(&["xpu"]).next() }
+            (Some(Unit::Ohm), [(voltage, _)]) => {
+                Self { applied: Some(*voltage), ..Self::default() }
             }
+            (Some(Unit::Ohm) | None, _) => Self {
+                applied: None,
+                uniform: voltages.iter().map(|(column, _)| *column).collect(),
+                per_unit: header.columns(&["xpu"]).next(),
+            },
         }
     }
 }
@@ -102,7 +120,8 @@ impl LevelCheck {
                         quoted(first)
                     ),
                     hint: "name their column `x_pu` if they are per unit on one base, or else \
-                           `x_ohm`, with one column `voltage` for the side to which they refer",
+                           `x_ohm`, with one column `voltage` for the side to which they refer; \
+                           remove a column that is no nominal voltage",
                 });
             }
         }

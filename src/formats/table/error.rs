@@ -43,8 +43,8 @@ pub enum TableError {
     },
     /// A column would be ignored, although its name resembles that of a missing optional one.
     #[error(
-        "line {line}: unknown column `{found}`; did you mean `{intended}`? Rename the column, or \
-         remove it"
+        "line {line}: unknown column `{found}`; did you mean `{intended}`? That is {meaning}. \
+         Rename the column, or remove it"
     )]
     MisnamedColumn {
         /// The line of the header.
@@ -53,6 +53,8 @@ pub enum TableError {
         found: String,
         /// The optional column that it resembles.
         intended: &'static str,
+        /// What that column holds.
+        meaning: &'static str,
     },
 }
 

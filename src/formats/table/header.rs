@@ -3,8 +3,12 @@
 use super::{Row, TableError, quoted};
 
 /// The units in a name such as `X (p.u.)` that do not change the meaning of the column.
-const PLAIN_UNITS: [&str; 14] =
-    ["pu", "ohm", "ohms", "ω", "s", "siemens", "a", "v", "w", "mw", "mva", "deg", "degrees", "rad"];
+const PLAIN_UNITS: [&str; 10] =
+    ["pu", "ohm", "ohms", "ω", "s", "siemens", "v", "deg", "degrees", "rad"];
+/// The same for flows.
+const CURRENT_UNITS: [&str; 3] = ["a", "amps", "ka"];
+/// These need no brackets, as in `Load MW`.
+const POWER_UNITS: [&str; 5] = ["w", "kw", "mw", "kva", "mva"];
 
 /// Maximum number of columns that a message lists.
 const MAX_LISTED_COLUMNS: usize = 16;
@@ -44,9 +48,17 @@ pub(crate) fn column_words(name: &str) -> Vec<String> {
 }
 
 fn split_plain_unit(name: &str) -> Option<(&str, String)> {
-    let (quantity, unit) = name.split_once(['(', '['])?;
+    if let Some((quantity, unit)) = name.split_once(['(', '[']) {
+        let unit = letters(unit);
+        let is_plain = [&PLAIN_UNITS[..], &CURRENT_UNITS, &POWER_UNITS]
+            .iter()
+            .any(|units| units.contains(&&*unit));
+        return is_plain.then_some((quantity, unit));
+    }
+    // The sign of pandapower's `p_mw` depends on its table, so it must not pass for `p`.
+    let (quantity, unit) = name.rsplit_once([' ', '_']).filter(|_| letters(name) != "pmw")?;
     let unit = letters(unit);
-    PLAIN_UNITS.contains(&&*unit).then_some((quantity, unit))
+    POWER_UNITS.contains(&&*unit).then_some((quantity, unit))
 }
 
 fn letters(text: &str) -> String {

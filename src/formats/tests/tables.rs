@@ -174,6 +174,8 @@ fn columns_give_the_weights_and_limits_of_a_dc_power_flow() {
         ("from,to,resistance,x0,y0\na,b,4,1,2", &[("0", 0.25, None)]),
         ("from,to,x\na,#1,4\n#1,b,2", &[("0", 0.25, None), ("1", 0.5, None)]),
         ("from,to,x,note\na,b,4,\"new, 2 km\nof cable\"", &[("0", 0.25, None)]),
+        ("from,to,x,Rating MW,X/R ratio\na,b,4,7,12", &[("0", 0.25, Some(7.0))]),
+        ("from,to,x_ohm,kV_nom,Voltage (pu),\na,b,4,20,0.9,", &[("0", 100.0, None)]),
         ("from,to,resistance,reactance\na,b,1,4", &[("0", 0.25, None)]),
         ("from,to,weight,x,y,source,ratio\na,b,2,10,5,map,3", &[("0", 2.0, None)]),
         (
@@ -269,6 +271,12 @@ fn unclear_table_is_refused_with_its_line_and_cause() {
         ("from,to,x\nnan,b,1\n", 2, "`nan`"),
         ("\"Grid\nfrom,to,x\na,b,1\n", 1, "closing quote"),
         ("from,to,x\n", 1, "rows below"),
+        ("from,to,x,Rating (kA)\na,b,1,2\n", 1, "√3"),
+        ("from,to,x,Current Limit\na,b,1,2\n", 1, "the unit of the injections"),
+        ("from,to,x,Max MVA\na,b,1,2\n", 1, "one direction"),
+        ("from,to,x,Max Flow\na,b,1,2\n", 1, "one direction"),
+        ("from,to,x_ohm,Voltage drop (kV)\na,b,1,1\na,b,1,2\n", 3, "no nominal voltage"),
+        ("from,to,x,switch\na,b,1,open\na,b,3\n", 2, "`switch`"),
         ("from,to,ohm\n1,2.0,1\n2,3.0,1\n", 3, "`2` (line 3) and `2.0` (line 2)"),
     ] {
         assert_refused(EdgeTable::read(text.as_bytes()).err(), text, line, cause);
@@ -315,6 +323,9 @@ fn injections_are_read_with_their_signs() {
         "1,2\nb,-1.5\n",
         "Monday\n\nNode;Injection (MW)\n1;2\nb;-1,5\ng;-0,5\n",
         "id,bus_id,load,out_of_service,Load Mvar\n7,1,-2,0,3\n1,b,1.5,0,3\n9,b,5,1,3\n",
+        "bus,Load MW,Peak Load (MW)\n1,-2,3\nb,1.5,3\n",
+        "bus,load,sign\n1,-2,-1.0\nb,1.5,-1.0\n",
+        "bus,generation,sign,p_nom\n1,2,1,200\nb,-1.5,1,200\n",
         "bus\tPg\tPd\tstatus\n1\t3\t1\t1\nb\t\t1.5\t1\nb\t9\t0\t0\n",
     ] {
         let expected = [("1".to_owned(), 2.0), ("b".to_owned(), -1.5)];
@@ -326,6 +337,8 @@ fn injections_are_read_with_their_signs() {
         ("node,load\n", 1, "rows below"),
         ("node,load\nb,\n", 2, "empty"),
         ("node,load\n1.0,2\n", 2, "did you mean `1`"),
+        ("bus,injection,sign\nb,30,-1\n", 2, "`sign`"),
+        ("bus,load,p_set\nb,1,30\n", 2, "`p_set`"),
         ("Load,bus,injection\n1,b,30\n", 1, "their names"),
         ("bus,Gen,Load\n1,0,2\nb,30,2\n", 3, "`Gen`"),
         ("bus,load,scaling\nb,30,0.5\n", 2, "`scaling`"),
@@ -425,4 +438,15 @@ fn injections_must_have_the_unit_of_the_limits() {
     let read = |text: &str| table.read_injections(text.as_bytes(), &[]);
     assert!(read("bus,Load (MW)\na,1\n").is_ok());
     assert_refused(read("bus,Load (pu)\na,1\n").err(), "", 1, "`Rating (MVA)` and `Load (pu)`");
+}
+
+#[test]
+fn table_that_can_leave_out_a_part_of_the_grid_causes_a_warning() {
+    for (text, cause) in [
+        ("from,to,x,max\na,b,1,5\n", "one direction"),
+        ("std_type,from_bus,to_bus,length_km,x_ohm_per_km\n,0,1,2,0.1\n", "switches"),
+        ("bus0,bus1,x,s_nom\na,b,1,5\n", "transformers"),
+    ] {
+        assert!(table(text).warnings.last().unwrap().contains(cause), "{text}");
+    }
 }
