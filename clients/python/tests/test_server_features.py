@@ -179,7 +179,7 @@ def test_signed_reports_are_verified_and_weighted(server: weir.server.Server) ->
     from nacl.signing import SigningKey  # Not installed where only the in-process tests run.
 
     key = SigningKey.generate()
-    system = server.live(np.eye(2), b, labels=["a", "é"])
+    system = server.live(np.eye(2), b, labels=["a", "é"], aggregation="weighted_average")
     server.register_agent("north", bytes(key.verify_key))
     system.report("south", [0, 1], 0)
     for step in range(20):
