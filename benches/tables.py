@@ -18,7 +18,7 @@ from typing import NamedTuple
 from common import digits, table
 
 SIZES = 100_000, 1_000_000
-ROUNDS = 5
+ROUNDS = 11
 MAX_RATIO = 12
 
 

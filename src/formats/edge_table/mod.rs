@@ -135,14 +135,19 @@ impl EdgeTable {
         let flow_unit = FlowUnit::of_edges(header, &columns)?;
         let mut unapplied = columns.unapplied(header);
 
-        let mut nodes = Nodes::default();
-        let mut edges = vec![];
-        let mut row_count = 0;
+        let (mark, row_count) = table.scan(header.line + 1, &columns.numeric())?;
+        if row_count == 0 {
+            return Err(TableError::unexpected(header.line, "rows below the header", "none"));
+        }
+
+        let mut nodes = Nodes::with_capacity(row_count + 1);
+        let mut edges = Vec::with_capacity(row_count);
+        let mut rows_read = 0;
         let mut zero_limit_line = None;
         let mut levels = LevelCheck::default();
-        table.read_rows(header.line + 1, &columns.numeric(), |row, mark| {
+        table.for_each_row(header.line + 1, |row| {
             let cells = Cells { header, row, mark };
-            row_count += 1;
+            rows_read += 1;
             let names = [cells.node(columns.ends[0])?, cells.node(columns.ends[1])?];
             if !cells.is_in_service(columns.status, columns.outage)? {
                 return Ok(());
@@ -153,15 +158,12 @@ impl EdgeTable {
             }
             edges.push(ListedEdge {
                 ends: names.map(|name| nodes.add(name, row.line)),
-                edge: cells.edge(&columns, row_count - 1)?,
+                edge: cells.edge(&columns, rows_read - 1)?,
                 line: row.line as u32,
                 is_marked: row.has_comment_mark(),
             });
             levels.add(&cells, &columns.voltage, cells.whole_value(&columns)?)
         })?;
-        if row_count == 0 {
-            return Err(TableError::unexpected(header.line, "rows below the header", "none"));
-        }
         unapplied.finish(header)?;
         check_comment_marks(&edges, &nodes, columns.ends)?;
 

@@ -1,8 +1,9 @@
 //! The nodes of an edge table, and which spellings name the same one.
 
-#![allow(clippy::disallowed_types, reason = "the maps are never iterated, and keep reading linear")]
+#![allow(clippy::disallowed_types, reason = "the map is never iterated, and keeps reading linear")]
 
 use std::collections::HashMap;
+use std::hash::BuildHasher;
 
 use unicode_normalization::UnicodeNormalization;
 use unicode_security::skeleton;
@@ -26,6 +27,11 @@ pub(super) struct Nodes {
 }
 
 impl Nodes {
+    /// Makes room for `count` nodes. Growing the map would read every name again, out of order.
+    pub(super) fn with_capacity(count: usize) -> Self {
+        Self { indices: HashMap::with_capacity(count), ..Self::default() }
+    }
+
     /// Returns the index of a node, which is added if it is new.
     pub(super) fn add(&mut self, name: &str, line: usize) -> u32 {
         *self.indices.entry(identity(name)).or_insert_with(|| {
@@ -39,13 +45,11 @@ impl Nodes {
         self.indices.get(&identity(name)).map(|&index| index as usize)
     }
 
-    /// Returns warnings about the first nodes that resemble an earlier one. O(nodes).
+    /// Returns warnings about the first nodes that resemble an earlier one. O(nodes log nodes).
     ///
     /// # Errors
     /// Fails for a pair such as `2` and `2.0`, which results if one column was saved as floats.
     pub(super) fn check_lookalikes(&self) -> Result<Vec<String>, TableError> {
-        let mut first_indices = HashMap::with_capacity(self.names.len());
-        let mut warnings = vec![];
         for (index, name) in self.names.iter().enumerate() {
             let integer = name.strip_suffix(".0").filter(|digits| digits.parse::<i64>().is_ok());
             if let Some(other) = integer.and_then(|digits| self.index(digits)) {
@@ -55,16 +59,35 @@ impl Nodes {
                     hint: "write each node in one way, for example as an integer",
                 });
             }
-
-            let first = *first_indices.entry(appearance(name)).or_insert(index);
-            if first != index && warnings.len() < MAX_LOOKALIKES {
-                warnings.push(format!(
-                    "{} look alike, but are two nodes; if they are one, spell them the same",
-                    self.describe([first, index])
-                ));
-            }
         }
-        Ok(warnings)
+
+        let warning = |pair| {
+            format!(
+                "{} look alike, but are two nodes; if they are one, spell them the same",
+                self.describe(pair)
+            )
+        };
+        Ok(self.lookalikes().into_iter().take(MAX_LOOKALIKES).map(warning).collect())
+    }
+
+    /// Pairs each node with the first that has its [`appearance`], in the order of the later ones.
+    /// Sorted hashes stay in the processor's cache, which a map of a million names does not.
+    fn lookalikes(&self) -> Vec<[usize; 2]> {
+        let appearance_of = |node: usize| appearance(&self.names[node]);
+        let hash = |node| (self.indices.hasher().hash_one(appearance_of(node)), node);
+        let mut hashes = Vec::from_iter((0..self.names.len()).map(hash));
+        hashes.sort_unstable();
+
+        let mut pairs = vec![];
+        for group in hashes.chunk_by(|one, other| one.0 == other.0).filter(|group| group.len() > 1)
+        {
+            let first = group[0].1;
+            let expected = appearance_of(first);
+            let others = group[1..].iter().filter(|(_, node)| appearance_of(*node) == expected);
+            pairs.extend(others.map(|&(_, node)| [first, node]));
+        }
+        pairs.sort_unstable_by_key(|[_, node]| *node);
+        pairs
     }
 
     fn describe(&self, pair: [usize; 2]) -> String {

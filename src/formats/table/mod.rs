@@ -90,21 +90,32 @@ impl<'t> Table<'t> {
         numeric: &[usize],
         mut visit: impl FnMut(&Row, DecimalMark) -> Result<(), TableError>,
     ) -> Result<(), TableError> {
+        let (mark, _) = self.scan(first_line, numeric)?;
+        self.for_each_row(first_line, |row| visit(row, mark))
+    }
+
+    /// Returns the decimal mark and the number of rows: the first pass of [`read_rows`](Self::read_rows).
+    pub(crate) fn scan(
+        &self,
+        first_line: usize,
+        numeric: &[usize],
+    ) -> Result<(DecimalMark, usize), TableError> {
         let mut evidence = MarkEvidence::default();
+        let mut row_count = 0;
         let mut first_width = None;
         self.for_each_row(first_line, |row| {
             self.check_width(row, *first_width.get_or_insert(row.width()))?;
             self.check_quotes(row)?;
+            row_count += 1;
             for &column in numeric {
                 evidence.add(row.line, row.cell(column));
             }
             Ok(())
         })?;
-        let mark = evidence.decide(self.delimiter)?;
-        self.for_each_row(first_line, |row| visit(row, mark))
+        Ok((evidence.decide(self.delimiter)?, row_count))
     }
 
-    fn for_each_row(
+    pub(crate) fn for_each_row(
         &self,
         first_line: usize,
         mut visit: impl FnMut(&Row) -> Result<(), TableError>,
