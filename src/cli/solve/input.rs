@@ -23,7 +23,6 @@ pub(crate) struct Input {
 pub(crate) struct Network {
     table: EdgeTable,
     network: weir_solver::Network,
-    system: LinearSystem,
 }
 
 /// Maximum number of iterative refinement steps. A step is expected to gain at least five digits.
@@ -54,8 +53,7 @@ impl SolveArguments {
             None => BSource::Injections(self.network.inject.len()),
         };
         let system = network.system().expect("a table has edges");
-        let network = Network { table, network, system: system.clone() };
-        Ok(Input { system, b, network: Some(network) })
+        Ok(Input { system, b, network: Some(Network { table, network }) })
     }
 }
 
@@ -96,8 +94,8 @@ impl Network {
 
     /// Returns the injected current minus the outflow at each unknown. Computing currents from
     /// potential differences preserves a small conductance next to a large one.
-    fn residual(&self, x: &[f64]) -> Vec<f64> {
-        let mut residual = self.system.b().to_vec();
+    fn residual(&self, b: &[f64], x: &[f64]) -> Vec<f64> {
+        let mut residual = b.to_vec();
         for Edge { from, to, weight, .. } in self.network.definition().edges.into_iter().flatten() {
             let index = |end: Option<Id>| self.network.unknown(&end?).ok();
             let ends = [index(from), index(to)];
@@ -123,13 +121,14 @@ impl Network {
             return None;
         }
 
+        let system = self.network.system()?;
         let mut last_correction: Option<f64> = None;
         for _ in 0..MAX_REFINEMENTS {
             if last_correction.is_some_and(|size| size <= NEGLIGIBLE_CORRECTION * max_norm(x)) {
                 break;
             }
-            let residual = self.residual(x);
-            let correction = solve(self.system.matrix(), residual, Options::default()).ok()?.x;
+            let residual = self.residual(system.b(), x);
+            let correction = solve(system.matrix(), residual, Options::default()).ok()?.x;
             for (x, correction) in x.iter_mut().zip(&correction) {
                 *x += correction;
             }

@@ -1,6 +1,6 @@
 //! Turns the cells of one row into an edge.
 
-use weir_solver::{Edge, Limits};
+use weir_solver::Limits;
 
 use super::columns::{Columns, Quantity};
 use crate::table::{
@@ -37,6 +37,15 @@ pub(super) fn parse_flag(cell: &str) -> Option<bool> {
     }
 }
 
+/// What a row says about its edge, apart from the ends.
+#[derive(Debug, Clone)]
+pub(super) struct EdgeCells {
+    pub name: Option<Box<str>>,
+    pub weight: f64,
+    pub offset: f64,
+    pub limits: Limits,
+}
+
 /// A row, with all that is needed to read its cells.
 pub(super) struct Cells<'r> {
     pub header: &'r Row,
@@ -45,15 +54,13 @@ pub(super) struct Cells<'r> {
 }
 
 impl Cells<'_> {
-    /// Reads the edge, except for its ends. Without a name, it is named by its `index`.
-    pub(super) fn edge(&self, columns: &Columns, index: usize) -> Result<Edge, TableError> {
+    pub(super) fn edge(&self, columns: &Columns) -> Result<EdgeCells, TableError> {
         self.reject_unsupported(columns)?;
         let lines = self.factor(columns.parallel)?;
         let weight = self.weight(columns, lines)?;
         let offset = lines * self.number(columns.offset)?.unwrap_or_default();
         let limits = self.limits(columns, lines)?;
-        let name = self.text(columns.name).map_or_else(|| index.to_string(), str::to_owned);
-        Ok(Edge { name, from: None, to: None, weight, shift: 0.0, offset, limits })
+        Ok(EdgeCells { name: self.text(columns.name).map(Box::from), weight, offset, limits })
     }
 
     /// Reads the name of a node. A marker of a missing value would join all edges that have it.

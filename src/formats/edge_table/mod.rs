@@ -14,7 +14,7 @@ mod voltage;
 
 use std::path::Path;
 
-use cells::Cells;
+use cells::{Cells, EdgeCells};
 use columns::Columns;
 pub use node_values::InjectionTable;
 use nodes::Nodes;
@@ -89,8 +89,9 @@ pub struct EdgeTable {
 struct ListedEdge {
     /// The indices into `nodes`.
     ends: [u32; 2],
-    /// The edge without its ends.
-    edge: Edge,
+    edge: EdgeCells,
+    /// The index among all rows, which names an edge without a name.
+    row: u32,
     line: u32,
     /// Whether the row starts like a comment.
     is_marked: bool,
@@ -158,7 +159,8 @@ impl EdgeTable {
             }
             edges.push(ListedEdge {
                 ends: names.map(|name| nodes.add(name, row.line)),
-                edge: cells.edge(&columns, rows_read - 1)?,
+                edge: cells.edge(&columns)?,
+                row: rows_read - 1,
                 line: row.line as u32,
                 is_marked: row.has_comment_mark(),
             });
@@ -204,13 +206,13 @@ impl EdgeTable {
         }
 
         // The index of each node's unknown, or `None` if it is grounded.
-        let mut unknowns: Vec<Option<usize>> = Vec::with_capacity(self.nodes().len());
-        let mut labels = vec![];
+        let mut unknowns: Vec<Option<u32>> = Vec::with_capacity(self.nodes().len());
+        let mut labels = Vec::with_capacity(self.nodes().len());
         for (node, is_grounded) in self.nodes().iter().zip(is_grounded) {
             if is_grounded {
                 unknowns.push(None);
             } else {
-                unknowns.push(Some(labels.len()));
+                unknowns.push(Some(labels.len() as u32));
                 labels.push(node.clone());
             }
         }
@@ -223,19 +225,17 @@ impl EdgeTable {
             let Some(unknown) = unknowns[self.node_index(name)?] else {
                 return Err(EdgeTableError::InjectionAtGround { name: name.clone() });
             };
-            injection[unknown] += current;
+            injection[unknown as usize] += current;
         }
 
-        let edges = self.edges.iter().map(|ListedEdge { ends, edge, .. }| {
-            let [from, to] = ends.map(|node| unknowns[node as usize].map(Id::Index));
-            Edge { from, to, ..edge.clone() }
+        let edges = self.edges.iter().map(|listed| {
+            let EdgeCells { ref name, weight, offset, limits } = listed.edge;
+            let name = name.as_deref().map_or_else(|| listed.row.to_string(), str::to_owned);
+            let end = |node: u32| Some(Id::Index(unknowns[node as usize]? as usize));
+            let [from, to] = listed.ends.map(end);
+            Edge { name, from, to, weight, shift: 0.0, offset, limits }
         });
-        let order = labels.len();
-        let labels = Some(labels);
-        let edges = Some(edges.collect());
-        let definition =
-            NetworkDefinition { order, labels, edges, b: injection, ..Default::default() };
-        Network::new(definition).map_err(|error| match error.diagnosis() {
+        Network::from_edges(labels, injection, edges).map_err(|error| match error.diagnosis() {
             Diagnosis::Network(invalid) if invalid.field == NetworkField::Edges => {
                 EdgeTableError::InvalidEdge {
                     line: self.edges[invalid.index].line as usize,

@@ -1,10 +1,9 @@
 //! The nodes of an edge table, and which spellings name the same one.
 
-#![allow(clippy::disallowed_types, reason = "the map is never iterated, and keeps reading linear")]
+use std::borrow::Cow;
+use std::hash::{BuildHasher, RandomState};
 
-use std::collections::HashMap;
-use std::hash::BuildHasher;
-
+use hashbrown::HashTable;
 use unicode_normalization::UnicodeNormalization;
 use unicode_security::skeleton;
 
@@ -21,28 +20,45 @@ const MAX_LOOKALIKES: usize = 5;
 pub(super) struct Nodes {
     pub names: Vec<String>,
     /// The line in which each first appears.
-    lines: Vec<usize>,
-    /// The index for each [`identity`].
-    indices: HashMap<String, u32>,
+    lines: Vec<u32>,
+    /// The indices, by the hash of their [`identity`]. Without keys of its own, the table of a
+    /// million nodes fits in the processor's cache.
+    indices: HashTable<u32>,
+    hasher: RandomState,
 }
 
 impl Nodes {
-    /// Makes room for `count` nodes. Growing the map would read every name again, out of order.
+    /// Makes room for `count` nodes. Growing the table would read every name again, out of order.
     pub(super) fn with_capacity(count: usize) -> Self {
-        Self { indices: HashMap::with_capacity(count), ..Self::default() }
+        Self {
+            names: Vec::with_capacity(count),
+            lines: Vec::with_capacity(count),
+            indices: HashTable::with_capacity(count),
+            hasher: RandomState::new(),
+        }
     }
 
     /// Returns the index of a node, which is added if it is new.
     pub(super) fn add(&mut self, name: &str, line: usize) -> u32 {
-        *self.indices.entry(identity(name)).or_insert_with(|| {
-            self.names.push(name.to_owned());
-            self.lines.push(line);
-            self.names.len() as u32 - 1
-        })
+        let Self { names, lines, indices, hasher } = self;
+        let key = identity(name);
+        let entry = indices.entry(
+            hasher.hash_one(&key),
+            |&index| is_spelling_of(&names[index as usize], &key),
+            |&index| hasher.hash_one(identity(&names[index as usize])),
+        );
+        let entry = entry.or_insert_with(|| {
+            names.push(name.to_owned());
+            lines.push(line as u32);
+            names.len() as u32 - 1
+        });
+        *entry.get()
     }
 
     pub(super) fn index(&self, name: &str) -> Option<usize> {
-        self.indices.get(&identity(name)).map(|&index| index as usize)
+        let key = identity(name);
+        let is_match = |&index: &u32| is_spelling_of(&self.names[index as usize], &key);
+        self.indices.find(self.hasher.hash_one(&key), is_match).map(|&index| index as usize)
     }
 
     /// Returns warnings about the first nodes that resemble an earlier one. O(nodes log nodes).
@@ -54,7 +70,7 @@ impl Nodes {
             let integer = name.strip_suffix(".0").filter(|digits| digits.parse::<i64>().is_ok());
             if let Some(other) = integer.and_then(|digits| self.index(digits)) {
                 return Err(TableError::Ambiguous {
-                    line: self.lines[index.max(other)],
+                    line: self.lines[index.max(other)] as usize,
                     readings: format!("{} can be one node or two", self.describe([other, index])),
                     hint: "write each node in one way, for example as an integer",
                 });
@@ -74,7 +90,7 @@ impl Nodes {
     /// Sorted hashes stay in the processor's cache, which a map of a million names does not.
     fn lookalikes(&self) -> Vec<[usize; 2]> {
         let appearance_of = |node: usize| appearance(&self.names[node]);
-        let hash = |node| (self.indices.hasher().hash_one(appearance_of(node)), node);
+        let hash = |node| (self.hasher.hash_one(appearance_of(node)), node);
         let mut hashes = Vec::from_iter((0..self.names.len()).map(hash));
         hashes.sort_unstable();
 
@@ -98,9 +114,9 @@ impl Nodes {
 }
 
 /// Returns what all spellings of a node share: its composed form, with single spaces.
-fn identity(name: &str) -> String {
+fn identity(name: &str) -> Cow<'_, str> {
     if name.bytes().all(|byte| byte.is_ascii_graphic()) {
-        return name.to_owned();
+        return name.into();
     }
     let visible: String = name.chars().filter(|c| !INVISIBLE.contains(c)).nfc().collect();
     let mut identity = String::with_capacity(visible.len());
@@ -110,7 +126,12 @@ fn identity(name: &str) -> String {
         }
         identity.push_str(word);
     }
-    identity
+    identity.into()
+}
+
+/// Returns whether the spelling `known` has the [`identity`] `key`.
+fn is_spelling_of(known: &str, key: &str) -> bool {
+    known == key || identity(known) == key
 }
 
 /// Returns what similar names share. It ignores letter case, spaces, quotes, a comment mark, the

@@ -23,6 +23,24 @@ impl Network {
         Self::restore(definition)
     }
 
+    /// Builds a network of labeled nodes with the injections `b`. Unlike a definition, it takes the
+    /// `edges` one at a time, so that a large list need not exist twice.
+    ///
+    /// # Errors
+    /// Fails like [`new`](Self::new).
+    pub fn from_edges(
+        labels: Vec<String>,
+        b: Vec<f64>,
+        edges: impl ExactSizeIterator<Item = Edge>,
+    ) -> Result<Self, Error> {
+        let order = labels.len();
+        let nodes = NetworkDefinition { order, labels: Some(labels), ..Default::default() };
+        let mut network = Self::new(nodes)?;
+        check_length(NetworkField::B, b.len(), order)?;
+        network.set_edges(edges, b, &[])?;
+        Ok(network)
+    }
+
     /// Rebuilds a network from its [`definition`](Self::definition), in which an empty label marks a
     /// vacant position.
     ///
@@ -41,7 +59,7 @@ impl Network {
         let expected_b_len = if edges.is_some() { order } else { 0 };
         check_length(NetworkField::B, b.len(), expected_b_len)?;
         match edges {
-            Some(edges) => network.set_edges(edges, b, &ground)?,
+            Some(edges) => network.set_edges(edges.into_iter(), b, &ground)?,
             // Without edges, this only rejects grounded nodes.
             None => network.ground_nodes(&ground, NetworkField::Ground, |_| true)?,
         }
@@ -53,7 +71,7 @@ impl Network {
 
     fn set_edges(
         &mut self,
-        edges: Vec<Edge>,
+        edges: impl ExactSizeIterator<Item = Edge>,
         injection: Vec<f64>,
         ground: &[Ground],
     ) -> Result<(), NetworkError> {
@@ -70,10 +88,11 @@ impl Network {
         self.edges = Some(Edges { topology: Arc::new(topology), values: vec![], injection });
         self.ground_nodes(ground, NetworkField::Ground, |_| true)?;
 
-        let mut names = vec![];
-        let mut terminals = vec![];
-        let mut values = vec![];
-        for (index, edge) in edges.into_iter().enumerate() {
+        let mut names = Vec::with_capacity(edges.len());
+        let mut terminals = Vec::with_capacity(edges.len());
+        let mut values = Vec::with_capacity(edges.len());
+        self.limits.reserve_exact(edges.len());
+        for (index, edge) in edges.enumerate() {
             let (edge_terminals, edge_values) =
                 self.check_edge(&edge).map_err(|error| error.at(NetworkField::Edges, index))?;
             terminals.push(edge_terminals);

@@ -191,17 +191,22 @@ impl Edges {
         let n = self.injection.len();
         let unchanged = Changes::default();
         let mut row = vec![];
-        let mut pointers = vec![0];
-        let mut indices = vec![];
-        let mut values = vec![];
-        let mut b = vec![];
+        let max_entries = n + 2 * self.values.len();
+        let mut pointers = Vec::with_capacity(n + 1);
+        let mut indices = Vec::with_capacity(max_entries);
+        let mut values = Vec::with_capacity(max_entries);
+        let mut b = Vec::with_capacity(n);
 
+        pointers.push(0);
         for node in 0..n as u32 {
             b.push(self.row(&unchanged, node, &mut row));
             indices.extend(row.iter().map(|&(col, _)| col));
             values.extend(row.iter().map(|&(_, value)| value));
             pointers.push(indices.len() as u32);
         }
+        // Parallel and grounded edges have fewer entries.
+        indices.shrink_to_fit();
+        values.shrink_to_fit();
         (CsrMatrix::new((n, n), pointers, indices, values), b)
     }
 
