@@ -10,10 +10,6 @@ const MAX_ROWS = 12;
 const MIN_RELATIVE_DEVIATION = 0.05;
 const DEVIATION_FACTOR = 1.5;
 
-/** An agent without a time to live is silent after this time, and this many times the silence of the typical agent. */
-const MIN_SILENCE_MS = 10_000;
-const SILENCE_FACTOR = 5;
-
 /** The label and the severity of each condition, the most urgent first. */
 const CONDITIONS = {
   deviating: ['Deviating', 'error'],
@@ -34,10 +30,9 @@ function assessAgents(agents, now) {
   const deviations = active.flatMap(agent => agent.relative_deviation ?? []);
 
   const maxDeviation = Math.max(MIN_RELATIVE_DEVIATION, DEVIATION_FACTOR * typical(deviations));
-  const maxSilenceMs = Math.max(MIN_SILENCE_MS, SILENCE_FACTOR * typical(active.map(silenceOf)));
   const conditionOf = agent => {
     if (agent.state !== 'active') return agent.state;
-    if (silenceOf(agent) > (agent.time_to_live_ms ? agent.time_to_live_ms / 2 : maxSilenceMs)) return 'silent';
+    if (agent.time_to_live_ms && silenceOf(agent) > agent.time_to_live_ms / 2) return 'silent';
     // An agent has only an absolute deviation if all of its aggregates are 0.
     const deviation = agent.relative_deviation ?? (agent.deviation > 0 ? Infinity : 0);
     return deviation > maxDeviation ? 'deviating' : 'active';
@@ -64,11 +59,12 @@ const agentRow = agent => ({
   Latency: agent.network_latency === undefined ? '' : formatDuration(agent.network_latency),
 });
 
-function describeMembership({ membership, agents = [], agents_unavailable }) {
+function describeMembership({ membership, agents = [], agents_unavailable, doubtful_inputs: doubtful }) {
   const { active, cost_aggregation: aggregation, agent_time_to_live_ms: timeToLiveMs } = membership;
   const sentences = [
     `${formatCount(active)} active. Each entry is the ${aggregation.replace('_', ' ')} of the reported values.`,
     aggregation !== 'sum' && 'Deviation is the largest distance from that.',
+    doubtful && `Entries that are stale or lack a quorum: ${formatCount(doubtful)}.`,
     timeToLiveMs && `An agent expires after ${formatDuration(timeToLiveMs)} of silence.`,
     agents.length > MAX_ROWS &&
       `The table shows ${MAX_ROWS} of ${formatCount(agents.length)}, the conspicuous ones first.`,

@@ -20,15 +20,16 @@ pub(crate) struct Agent {
     deviation: Option<f64>,
 }
 
-/// Returns the agents that most need attention: the most deviating half, then the expired ones,
-/// and then others.
+/// Returns the agents that most need attention: the most deviating half, then the silent and
+/// expired ones, and then others.
 pub(crate) fn notable_agents(mut agents: Vec<AgentStatus>) -> Vec<Agent> {
     let deviation = |agent: &AgentStatus| agent.deviation.unwrap_or(-1.0);
     agents.sort_by(|first, second| deviation(second).total_cmp(&deviation(first)));
 
     let deviating = agents.iter().take(MAX_AGENTS / 2).filter(|agent| agent.deviation.is_some());
     let deviating = deviating.count();
-    agents[deviating..].sort_by_key(|agent| agent.state != AgentState::Expired);
+    agents[deviating..]
+        .sort_by_key(|agent| !matches!(agent.state, AgentState::Silent | AgentState::Expired));
 
     let shown = agents.into_iter().take(MAX_AGENTS).map(|agent| Agent {
         node_id: agent.node_id,

@@ -38,7 +38,7 @@ export interface components {
             session_id?: components["schemas"]["SessionName"] | null;
             /** @description Sends the update to all sessions that follow this feed, instead of to one session. */
             feed?: components["schemas"]["FeedName"] | null;
-            /** @description The time at which the update was sent, as an RFC 3339 string or milliseconds since the Unix epoch. With `update_id`, it lets the server reject a duplicate that arrives after the ID has been forgotten. */
+            /** @description The time at which the update was sent, as an RFC 3339 string or milliseconds since the Unix epoch. With `update_id`, it orders the values that the sender sets, and lets the server reject a duplicate that arrives after the ID has been forgotten. */
             timestamp?: (string | number) | null;
             /** @description The sender's name. Together with `sequence` or `update_id` it forms an idempotency key, so that a retried update is applied only once. */
             source_node?: string | null;
@@ -169,7 +169,7 @@ export interface components {
             /** @description The session whose `b` the agent reports values for. Required unless the URL names one. */
             session_id?: components["schemas"]["SessionName"] | null;
             node_id: string;
-            /** @description The time at which the report was sent, as an RFC 3339 string or milliseconds since the Unix epoch. A report that is older than the agent's latest is rejected. */
+            /** @description The time at which the report was sent, as an RFC 3339 string or milliseconds since the Unix epoch. A value that is older than the agent's latest for its entry is skipped, and a report with only such values is rejected. */
             timestamp?: (string | number) | null;
             /** @description Distinct entries of `b`, and the agent's values for them. */
             local_costs?: components["schemas"]["SparseVector"] | null;
@@ -285,7 +285,7 @@ export interface components {
             cost_aggregation?: components["schemas"]["CostAggregation"] | null;
             /**
              * Format: int64
-             * @description Time of silence after which an agent expires and its values are withdrawn, in milliseconds. An agent can set its own. By default, agents do not expire.
+             * @description Time of silence after which an agent expires and its values are withdrawn, in milliseconds. An agent can set its own. By default, agents do not expire, but are marked as `silent`.
              */
             agent_time_to_live_ms?: number | null;
             /** @description Whether the session stays open after it is solved, and accepts updates. Default: `false`. */
@@ -1048,7 +1048,7 @@ export interface components {
             session_id?: components["schemas"]["SessionName"] | null;
             /** @description Sends the update to all sessions that follow this feed, instead of to one session. */
             feed?: components["schemas"]["FeedName"] | null;
-            /** @description The time at which the update was sent, as an RFC 3339 string or milliseconds since the Unix epoch. With `update_id`, it lets the server reject a duplicate that arrives after the ID has been forgotten. */
+            /** @description The time at which the update was sent, as an RFC 3339 string or milliseconds since the Unix epoch. With `update_id`, it orders the values that the sender sets, and lets the server reject a duplicate that arrives after the ID has been forgotten. */
             timestamp?: (string | number) | null;
             /** @description The sender's name. Together with `sequence` or `update_id` it forms an idempotency key, so that a retried update is applied only once. */
             source_node?: string | null;
@@ -1103,7 +1103,7 @@ export interface components {
             /** @description The session whose `b` the agent reports values for. Required unless the URL names one. */
             session_id?: components["schemas"]["SessionName"] | null;
             node_id: string;
-            /** @description The time at which the report was sent, as an RFC 3339 string or milliseconds since the Unix epoch. A report that is older than the agent's latest is rejected. */
+            /** @description The time at which the report was sent, as an RFC 3339 string or milliseconds since the Unix epoch. A value that is older than the agent's latest for its entry is skipped, and a report with only such values is rejected. */
             timestamp?: (string | number) | null;
             /** @description Distinct entries of `b`, and the agent's values for them. */
             local_costs?: components["schemas"]["SparseVector"] | null;
@@ -1354,6 +1354,11 @@ export interface components {
             settled: boolean;
             /** @description Present if the session may have missed updates of a feed, so that `x` may solve a different system than its publishers intended. It remains until the system is replaced. */
             missed_feed_updates?: boolean;
+            /**
+             * Format: int64
+             * @description Number of reported entries of `b` that are stale or lack a quorum. Present if there are any.
+             */
+            doubtful_inputs?: number;
             system_version: components["schemas"]["SystemVersion"];
             /** @description The latest system version for which `x` is known to meet the tolerance. */
             settled_version?: components["schemas"]["SystemVersion"];
@@ -1936,7 +1941,7 @@ export interface components {
          * @description Whether an agent is a member of a session, or why it no longer is. Only an active agent has values.
          * @enum {string}
          */
-        AgentState: "active" | "left" | "expired" | "removed";
+        AgentState: "active" | "left" | "expired" | "removed" | "silent";
         /** @description What triggered the automatic correction of a solve (drift, corruption, stagnation or divergence), and how severe it was. */
         CorrectionCause: {
             /** @enum {string} */
@@ -2139,6 +2144,11 @@ export interface components {
             settled: boolean;
             /** @description Present if the session may have missed updates of a feed, so that `x` may solve a different system than its publishers intended. It remains until the system is replaced. */
             missed_feed_updates?: boolean;
+            /**
+             * Format: int64
+             * @description Number of reported entries of `b` that are stale or lack a quorum. Present if there are any.
+             */
+            doubtful_inputs?: number;
             /** @description The latest system version for which `x` is known to meet the tolerance. */
             settled_version?: components["schemas"]["SystemVersion"];
             /** @description The reason why the current system cannot be solved. It applies until a further update changes the system. */
@@ -2236,6 +2246,11 @@ export interface components {
             active: number;
             /**
              * Format: int64
+             * @description Number of agents that have not been heard for longer than usual.
+             */
+            silent?: number;
+            /**
+             * Format: int64
              * @description Number of agents that have left, have expired or were removed, and are still remembered.
              */
             departed: number;
@@ -2252,6 +2267,8 @@ export interface components {
             state: components["schemas"]["AgentState"];
             /** @description Time at which the agent entered its `state`. */
             since: components["schemas"]["Timestamp"];
+            /** @description Present if the agent is `silent`, and then equal to `since`. */
+            silent_since?: components["schemas"]["Timestamp"];
             /** @description Time of the agent's latest join or accepted report, by the server's clock. */
             last_heard: components["schemas"]["Timestamp"];
             /**
@@ -2637,6 +2654,11 @@ export interface components {
             system_version: components["schemas"]["SystemVersion"];
             /** @description Whether `x` meets the tolerance at `system_version`. The error bounds hold in either case. */
             converged: boolean;
+            /**
+             * Format: int64
+             * @description Number of reported entries of `b` that are stale or lack a quorum. Present if there are any.
+             */
+            doubtful_inputs?: number;
             /** @description In the order of `names`; without it, the edges and then the other outputs. */
             outputs: components["schemas"]["OutputValue"][];
         };
@@ -3587,6 +3609,11 @@ export interface components {
             converged?: boolean;
             /** @description Present if the session may have missed updates of a feed, so that `x` may solve a different system than its publishers intended. It remains until the system is replaced. */
             missed_feed_updates?: boolean;
+            /**
+             * Format: int64
+             * @description Number of reported entries of `b` that are stale or lack a quorum. Present if there are any.
+             */
+            doubtful_inputs?: number;
             /** @description Present if `residual_norm` and `relative_residual` are upper bounds instead of measurements. */
             residual_is_bound?: boolean;
             /** @description The latest system version for which `x` is known to meet the tolerance. It may be earlier than `system_version` while updates keep arriving. */
@@ -3788,6 +3815,11 @@ export interface components {
             converged: boolean;
             /** @description Present if the session may have missed updates of a feed, so that `x` may solve a different system than its publishers intended. It remains until the system is replaced. */
             missed_feed_updates?: boolean;
+            /**
+             * Format: int64
+             * @description Number of reported entries of `b` that are stale or lack a quorum. Present if there are any.
+             */
+            doubtful_inputs?: number;
             /** @description In a live session, the system version that `x` solves, and to which `criteria` and `current_state` refer. It may be earlier than `system_version`. A version that is superseded before it is solved or put to a vote gets no signal. */
             settled_version?: components["schemas"]["SystemVersion"];
             /**
@@ -3912,6 +3944,11 @@ export interface components {
             missed_feed_updates?: boolean;
             /**
              * Format: int64
+             * @description Number of reported entries of `b` that are stale or lack a quorum. Present if there are any.
+             */
+            doubtful_inputs?: number;
+            /**
+             * Format: int64
              * @description Number of unknowns of the system.
              */
             unknowns: number;
@@ -3971,6 +4008,11 @@ export interface components {
             converged: boolean;
             /** @description Present if the session may have missed updates of a feed, so that `x` may solve a different system than its publishers intended. It remains until the system is replaced. */
             missed_feed_updates?: boolean;
+            /**
+             * Format: int64
+             * @description Number of reported entries of `b` that are stale or lack a quorum. Present if there are any.
+             */
+            doubtful_inputs?: number;
             /**
              * Format: int64
              * @description Number of unknowns of the system.

@@ -16,6 +16,7 @@ pub mod formats;
 pub mod idempotency;
 pub mod ids;
 pub mod invariants;
+pub mod lateness;
 pub mod names;
 pub mod ownership;
 pub mod publish_interval;

@@ -25,7 +25,7 @@ const BACKUP_PER_ENTRY: u64 = 128;
 const BACKUP_PER_ROW: u64 = 194;
 const BACKUP_PER_NODE: u64 = 104;
 const BACKUP_PER_EDGE: u64 = 650;
-const BACKUP_PER_REPORTED_VALUE: u64 = 296;
+const BACKUP_PER_REPORTED_VALUE: u64 = 520;
 // The same per byte of memory. The factor for a network's names, outputs and grounded nodes also
 // covers a name in which JSON escapes every character.
 const BACKUP_PER_DETAIL_BYTE: u64 = 14;

@@ -6,8 +6,8 @@
 //! never reused, even if the state that it referred to was not persisted.
 
 use weir_policy::durability;
-use weir_policy::idempotency::AppliedUpdate;
 use weir_policy::ids::{FrameSequence, SessionId, SystemVersion};
+use weir_policy::reports::VotingRules;
 use weir_protocol::feeds::FeedCursor;
 use weir_protocol::problem::warning::Warning;
 use weir_protocol::storage::record::{
@@ -176,7 +176,8 @@ pub fn replay_records(
         decode_updates(session, record.checkpoint.version, updates, &mut record.stream.feeds)?;
     let has_updates = !updates.is_empty();
     if has_updates {
-        record.checkpoint = apply_updates(record.checkpoint, updates)?;
+        record.checkpoint =
+            apply_updates(record.checkpoint, updates, record.stream.voting_rules())?;
     }
     Ok(ReplayedRecords { record, has_updates, close_marker })
 }
@@ -204,20 +205,22 @@ pub fn replay_intact_prefix(
 fn apply_updates(
     mut checkpoint: Checkpoint,
     updates: Vec<UpdateRecord>,
+    rules: VotingRules,
 ) -> Result<Checkpoint, RecoveryError> {
     let system = LinearSystem::new(checkpoint.matrix, checkpoint.b)?;
     let deltas = updates.iter().map(|entry| &*entry.delta);
     let system = replay(system, &mut checkpoint.network, &mut checkpoint.rounding, deltas)
         .map_err(|error| RecoveryError::System(error.to_string()))?;
     (checkpoint.matrix, checkpoint.b) = system.into_parts();
-    for UpdateRecord { source, version, delta, report, .. } in updates {
-        if let Some(report) = report {
-            checkpoint.reports.record(&report, version);
+    for update in updates {
+        if let Some(report) = &update.report {
+            let (_, votes) = checkpoint.reports.merge(report, rules);
+            checkpoint.reports.record(report, votes, update.version);
         }
-        if let Some(source) = source {
-            checkpoint.accepted.insert(source, AppliedUpdate::new(&*delta, version));
+        if let Some(source) = update.source.clone() {
+            checkpoint.accepted.insert_update(source, update.applied(), &update.delta);
         }
-        checkpoint.version = version;
+        checkpoint.version = update.version;
     }
     Ok(checkpoint)
 }

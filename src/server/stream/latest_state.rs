@@ -133,6 +133,7 @@ fn split_off_snapshot(
         residual_is_bound: update.live.is_some_and(|live| live.residual_is_bound),
         converged: update.live.is_some_and(|live| live.converged),
         missed_feed_updates: update.live.is_some_and(|live| live.missed_feed_updates),
+        doubtful_inputs: update.live.map_or(0, |live| live.doubtful_inputs),
         unknowns: x.len() as u32,
         indices: None,
         accuracy: update.live.map(|live| Accuracy::from_bound(live.error_bound).into()),

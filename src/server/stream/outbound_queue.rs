@@ -297,6 +297,7 @@ mod tests {
             },
             converged: true,
             missed_feed_updates: false,
+            doubtful_inputs: 0,
             settled_version: None,
             skipped: 0,
         };

@@ -87,6 +87,7 @@ fn live_update() -> FrameBody {
     FrameBody::IterationUpdate(Box::new(IterationUpdate {
         live: Some(LiveStatus {
             missed_feed_updates: false,
+            doubtful_inputs: 0,
             residual_is_bound: true,
             converged: false,
             settled: Some(SettledVersion { version: SystemVersion(41), residual_norm: 2.5e-9 }),
@@ -197,6 +198,7 @@ fn bodies() -> Vec<FrameBody> {
         })),
         FrameBody::ConvergenceSignal(ConvergenceSignal {
             missed_feed_updates: false,
+            doubtful_inputs: 0,
             criteria: ConvergenceCriteria {
                 residual_threshold: 1e-8,
                 consecutive_iterations: 10,
@@ -214,6 +216,7 @@ fn bodies() -> Vec<FrameBody> {
         FrameBody::VerificationResult(Box::new(verification_result())),
         FrameBody::Solution(Solution {
             missed_feed_updates: false,
+            doubtful_inputs: 0,
             residual_is_bound: false,
             accuracy: None,
             iteration: 55,
@@ -227,6 +230,7 @@ fn bodies() -> Vec<FrameBody> {
         }),
         FrameBody::Snapshot(Solution {
             missed_feed_updates: false,
+            doubtful_inputs: 0,
             residual_is_bound: false,
             accuracy: None,
             iteration: 7,
@@ -290,6 +294,7 @@ fn unusual_bodies() -> Vec<FrameBody> {
     };
     let solution = |accuracy: Accuracy| Solution {
         missed_feed_updates: true,
+        doubtful_inputs: 2,
         residual_is_bound: false,
         iteration: 2,
         residual_norm: f64::INFINITY,
@@ -309,6 +314,7 @@ fn unusual_bodies() -> Vec<FrameBody> {
             skipped: 2,
             live: Some(LiveStatus {
                 missed_feed_updates: true,
+                doubtful_inputs: 2,
                 residual_is_bound: false,
                 converged: false,
                 settled: None,
@@ -337,6 +343,7 @@ fn unusual_bodies() -> Vec<FrameBody> {
         })),
         FrameBody::ConvergenceSignal(ConvergenceSignal {
             missed_feed_updates: true,
+            doubtful_inputs: 2,
             criteria: ConvergenceCriteria {
                 residual_threshold: f64::INFINITY,
                 consecutive_iterations: 10,

@@ -121,6 +121,7 @@ fn encode(body: FrameBody, format: StreamFormat, chunk_bytes: usize) -> Vec<u8> 
 fn solution(entries: u32) -> FrameBody {
     FrameBody::Solution(Solution {
         missed_feed_updates: false,
+        doubtful_inputs: 0,
         residual_is_bound: false,
         accuracy: None,
         iteration: 1,

@@ -138,14 +138,20 @@ async fn read_outputs(
         let (outputs, memory) = node.reserved_outputs(session, selection.clone(), None).await?;
         Ok((outputs, memory, slot))
     };
-    let (OutputsResult { system_version, converged, values }, mut memory, slot) =
+    let (OutputsResult { system_version, converged, doubtful_inputs, values }, mut memory, slot) =
         query_solved(access, session, &wait, read, |(outputs, ..)| outputs.converged).await?;
     access.revalidate().await?;
 
     let encode = move || {
         memory.grow(BYTES_PER_OUTPUT * values.len() as u64)?;
         let outputs = values.into_iter().collect();
-        let document = OutputsResponse { session_id: name, system_version, converged, outputs };
+        let document = OutputsResponse {
+            session_id: name,
+            system_version,
+            converged,
+            doubtful_inputs,
+            outputs,
+        };
         to_reserved_vec(&document, &mut memory).map(|text| (text, memory))
     };
     let (text, memory) = match slot {

@@ -147,6 +147,9 @@ fn response_with_headers(result: &ReadResult, is_settled: bool) -> HttpResponseB
     if status.missed_feed_updates {
         response.insert_header(("weir-missed-feed-updates", "true"));
     }
+    if status.doubtful_inputs > 0 {
+        response.insert_header(("weir-doubtful-inputs", status.doubtful_inputs.to_string()));
+    }
     if let Some(version) = status.settled_version {
         response.insert_header(("weir-settled-version", version.0.to_string()));
     }
@@ -216,6 +219,7 @@ fn document(result: &ReadResult, settled: bool) -> SolutionResponse<'_> {
         session_id: status.session_id,
         settled,
         missed_feed_updates: status.missed_feed_updates,
+        doubtful_inputs: status.doubtful_inputs,
         system_version: status.system_version,
         settled_version: status.settled_version,
         end_reason: status.end_reason,

@@ -210,7 +210,9 @@ impl Node {
                     self.require(Permission::Admin)?;
                 }
                 Action::Report | Action::Join => {}
-                Action::Remove | Action::Expire { .. } => self.require(Permission::Admin)?,
+                Action::Remove | Action::Expire { .. } | Action::Silence { .. } => {
+                    self.require(Permission::Admin)?
+                }
             }
         }
 

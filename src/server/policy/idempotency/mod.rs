@@ -2,12 +2,15 @@
 //!
 //! This module defines how long keys are remembered, and the watermarks that replace expired keys.
 
+mod assignments;
 mod content;
+mod targets;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
+pub use assignments::AssignmentOrder;
 pub use content::Content;
 use serde::{Deserialize, Serialize};
 
@@ -60,6 +63,7 @@ pub struct IdempotencyTable {
     /// Number of senders with at least one expired idempotency key, for which only an upper bound
     /// (the watermark) is retained.
     senders_with_watermark: usize,
+    pub assignments: AssignmentOrder,
 }
 
 /// The recent update IDs of all senders, in two generations. The older generation expires all at
@@ -239,13 +243,14 @@ impl IdempotencyTable {
         self.retain_sequences(MAX_SEQUENCES);
     }
 
-    /// Forgets the older half of the sequence numbers to free memory, and returns whether it has
-    /// forgotten any. Their retries are then rejected as too old.
+    /// Forgets the older half of the sequence numbers and the order of assignments to free memory, and
+    /// returns whether it has forgotten any. Their retries are then rejected as too old.
     pub fn forget_older_sequences(&mut self) -> bool {
         let count = self.sequence_order.len();
         self.retain_sequences(MIN_SEQUENCES.max(count / 2));
         self.sequence_order.shrink_to_fit();
-        self.sequence_order.len() < count
+        let assignments = std::mem::take(&mut self.assignments);
+        self.sequence_order.len() < count || assignments.memory_bytes() > 0
     }
 
     /// Replaces all but the latest `count` sequence numbers by watermarks.
@@ -340,6 +345,7 @@ impl IdempotencyTable {
             self.senders_with_watermark + self.ids.newer.latest.len() + self.ids.older.latest.len();
         (self.sequence_order.len() + senders) as u64 * SEQUENCE_BYTES
             + self.ids.len() as u64 * ID_BYTES
+            + self.assignments.memory_bytes()
     }
 }
 

@@ -1,4 +1,4 @@
-//! The agents of one session, and the rule by which a silent one expires.
+//! The agents of one session, and the rules by which one falls silent or expires.
 //!
 //! Every change is a [`CostReport`] in the session's log, so a replay reproduces the membership.
 //!
@@ -8,6 +8,9 @@
 //!                          ──────> expired (silence) ──> active
 //!                          ──────> removed ────────────> active, only if an administrator joins it
 //! ```
+//!
+//! An agent without a time to live is marked as *silent* instead. It stays a member and keeps its values,
+//! but they count only in a sum.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -15,6 +18,7 @@ use std::time::Duration;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use crate::reports::rhythm::{self, Rhythm};
 use crate::reports::{Action, Author, CostReport, ReportError};
 use crate::roster::MAX_ROSTER_SIZE;
 
@@ -39,9 +43,14 @@ pub enum AgentState {
     Expired,
     /// An administrator has removed the agent. Its reports are rejected.
     Removed,
+    /// The agent has not been heard for longer than usual. Its values count only in a sum.
+    // Only responses have this state. Nodes store and send `Active`, with a time beside it, because that
+    // is all that an earlier version can read.
+    Silent,
 }
 
 impl AgentState {
+    /// The states that a member can have.
     pub const ALL: [Self; 4] = [Self::Active, Self::Left, Self::Expired, Self::Removed];
 
     pub fn as_str(self) -> &'static str {
@@ -50,6 +59,7 @@ impl AgentState {
             Self::Left => "left",
             Self::Expired => "expired",
             Self::Removed => "removed",
+            Self::Silent => "silent",
         }
     }
 }
@@ -70,6 +80,9 @@ pub struct Member {
     pub network_latency: Option<f64>,
     /// The agent's own, which overrides that of the session.
     pub time_to_live: Option<Duration>,
+    pub rhythm: Rhythm,
+    /// When the agent was marked as silent, if it is.
+    pub silent_since: Option<i64>,
 }
 
 impl Member {
@@ -83,7 +96,17 @@ impl Member {
             confidence: 1.0,
             network_latency: None,
             time_to_live: None,
+            rhythm: Rhythm::default(),
+            silent_since: None,
         }
+    }
+
+    /// Returns the pause after which the agent expires or falls silent, given the session's time to
+    /// live. An agent that has departed or is silent has none.
+    fn longest_pause(&self, default: Option<Duration>) -> Option<Duration> {
+        let is_heard = self.state == AgentState::Active && self.silent_since.is_none();
+        let limit = self.time_to_live.or(default).unwrap_or_else(|| self.rhythm.silence_limit());
+        is_heard.then_some(limit)
     }
 
     /// Returns the time to live that applies, given the session's. A departed agent has none.
@@ -92,7 +115,9 @@ impl Member {
     }
 
     fn is_valid(&self) -> bool {
-        (0.0..=1.0).contains(&self.confidence)
+        self.state != AgentState::Silent
+            && (self.silent_since.is_none() || self.state == AgentState::Active)
+            && (0.0..=1.0).contains(&self.confidence)
             && self.network_latency.is_none_or(|latency| latency >= 0.0)
             && self.time_to_live.is_none_or(is_valid_time_to_live)
     }
@@ -137,14 +162,17 @@ impl Interruptions {
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Membership {
     members: BTreeMap<String, Member>,
+    /// The number of active members, and that of the silent ones among them.
     active: usize,
+    silent: usize,
 }
 
 impl FromIterator<(String, Member)> for Membership {
     fn from_iter<T: IntoIterator<Item = (String, Member)>>(members: T) -> Self {
         let members = BTreeMap::from_iter(members);
         let active = members.values().filter(|member| member.state == AgentState::Active).count();
-        Self { members, active }
+        let silent = members.values().filter(|member| member.silent_since.is_some()).count();
+        Self { members, active, silent }
     }
 }
 
@@ -158,8 +186,17 @@ impl Membership {
         self.members.get(agent).map(|member| member.state)
     }
 
+    pub fn is_silent(&self, agent: &str) -> bool {
+        self.members.get(agent).is_some_and(|member| member.silent_since.is_some())
+    }
+
+    /// Returns the number of members that have not departed, including the silent ones.
     pub fn active(&self) -> usize {
         self.active
+    }
+
+    pub fn silent(&self) -> usize {
+        self.silent
     }
 
     pub fn departed(&self) -> usize {
@@ -177,7 +214,7 @@ impl Membership {
 
         match report.action {
             // A report that was queued before the expiry has made it void.
-            Action::Expire { last_heard } => {
+            Action::Expire { last_heard } | Action::Silence { last_heard } => {
                 let is_silent = member.is_some_and(|member| member.last_heard == last_heard);
                 if !is_silent || state != Some(AgentState::Active) {
                     return Err(ReportError::NotMember { agent: agent() });
@@ -223,8 +260,17 @@ impl Membership {
             member.since = now;
         }
 
+        let falls_silent = matches!(report.action, Action::Silence { .. });
+        self.silent += usize::from(falls_silent);
+        self.silent -= usize::from(member.silent_since.is_some());
+        member.silent_since = falls_silent.then_some(now);
+
         match report.action {
             Action::Report | Action::Join => {
+                if previous == Some(AgentState::Active) {
+                    let pause = u64::try_from(now.saturating_sub(member.last_heard)).unwrap_or(0);
+                    member.rhythm = member.rhythm.after(Duration::from_micros(pause));
+                }
                 member.last_heard = now;
                 member.reports = member.reports.saturating_add(u64::from(report.has_values()));
                 member.network_latency = report.network_latency.or(member.network_latency);
@@ -238,7 +284,7 @@ impl Membership {
                     member.confidence = report.confidence;
                 }
             }
-            Action::Remove | Action::Expire { .. } => {}
+            Action::Remove | Action::Expire { .. } | Action::Silence { .. } => {}
         }
 
         if self.members.len() > MAX_TRACKED_AGENTS {
@@ -261,31 +307,56 @@ impl Membership {
         self.members.values().filter_map(|member| member.running_time_to_live(default)).min()
     }
 
-    /// Returns whether `agent` is active, and has been silent for more than half of its time to
-    /// live at the time `now`. `default` is that of the session.
-    pub fn is_overdue(&self, agent: &str, default: Option<Duration>, now: i64) -> bool {
-        let Some(member) = self.members.get(agent) else { return false };
-        let silence = now.saturating_sub(member.last_heard);
-        let time_to_live = member.running_time_to_live(default);
-        time_to_live.is_some_and(|time_to_live| silence > time_to_live.as_micros() as i64 / 2)
+    /// Returns a lower bound on the pause after which an agent lapses, or `None` if none can. `default`
+    /// is the time to live of the session. O(agents).
+    pub fn shortest_pause(&self, default: Option<Duration>) -> Option<Duration> {
+        let bound = |member: &Member| {
+            member.longest_pause(default)?;
+            Some(member.running_time_to_live(default).unwrap_or(rhythm::MIN_LIMIT))
+        };
+        self.members.values().filter_map(bound).min()
     }
 
-    /// Returns the expiry of each agent that has been silent for its time to live at the time
-    /// `now`, without an interruption. O(agents).
-    pub fn expiries(
+    /// Returns whether `agent` is silent, or more than halfway to a lapse at the time `now`. `default`
+    /// is the time to live of the session.
+    pub fn is_overdue(&self, agent: &str, default: Option<Duration>, now: i64) -> bool {
+        let Some(member) = self.members.get(agent) else { return false };
+        let pause = i128::from(now) - i128::from(member.last_heard);
+        let is_long = |limit: Duration| pause > limit.as_micros() as i128 / 2;
+        member.silent_since.is_some() || member.longest_pause(default).is_some_and(is_long)
+    }
+
+    /// Returns the expiry or the silence of each agent that has paused for too long at the time `now`,
+    /// without an interruption. `default` is the time to live of the session. O(agents).
+    ///
+    /// With more than `crowded` members, silent ones expire as well. Agents that change their names
+    /// would otherwise fill the session.
+    pub fn lapses(
         &self,
         default: Option<Duration>,
+        crowded: usize,
         interruptions: &Interruptions,
         now: i64,
     ) -> impl Iterator<Item = CostReport> {
+        let is_crowded = self.active > crowded;
         self.iter().filter_map(move |(agent, member)| {
-            let time_to_live = member.running_time_to_live(default)?;
-            // A time in the future is from the faster clock of an earlier owner.
-            let last_heard = if member.last_heard <= now { member.last_heard } else { i64::MIN };
-            let silence = now - last_heard.max(interruptions.reachable_since(time_to_live));
-            let action = Action::Expire { last_heard: member.last_heard };
-            let has_expired = silence >= time_to_live.as_micros() as i64;
-            has_expired.then(|| CostReport {
+            let has_lapsed = member.longest_pause(default).is_some_and(|limit| {
+                // A time in the future is from the faster clock of an earlier owner.
+                let heard = if member.last_heard <= now { member.last_heard } else { i64::MIN };
+                let pause = now - heard.max(interruptions.reachable_since(limit));
+                i128::from(pause) >= limit.as_micros() as i128
+            });
+            if !has_lapsed && !(is_crowded && member.silent_since.is_some()) {
+                return None;
+            }
+
+            let last_heard = member.last_heard;
+            let action = if is_crowded || member.running_time_to_live(default).is_some() {
+                Action::Expire { last_heard }
+            } else {
+                Action::Silence { last_heard }
+            };
+            Some(CostReport {
                 author: Author::Session,
                 ..CostReport::for_action(agent.clone(), action)
             })
@@ -322,7 +393,7 @@ mod tests {
 
     fn expiries(membership: &Membership, start: i64, end: i64) -> Vec<CostReport> {
         let interruptions = Interruptions::starting_at(start * SECOND);
-        membership.expiries(TIME_TO_LIVE, &interruptions, end * SECOND).collect()
+        membership.lapses(TIME_TO_LIVE, MAX_AGENTS, &interruptions, end * SECOND).collect()
     }
 
     #[test]
@@ -347,7 +418,7 @@ mod tests {
 
         interruptions.record(Duration::from_millis(250), 10 * SECOND);
 
-        let expiries = membership.expiries(TIME_TO_LIVE, &interruptions, 10 * SECOND);
+        let expiries = membership.lapses(TIME_TO_LIVE, MAX_AGENTS, &interruptions, 10 * SECOND);
         assert_eq!(Vec::from_iter(expiries.map(|expiry| expiry.agent)), ["patient"]);
     }
 

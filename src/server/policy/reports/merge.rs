@@ -1,77 +1,106 @@
-//! The edits of `b` that follow from a report. They are computed before the report is stored, so
-//! nothing needs to be undone if the solver rejects them.
+//! What a report changes: the votes of some entries, and their values in `b`. That is computed before
+//! the report is stored, so nothing needs to be undone if the solver rejects the edits.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use weir_solver::{Change, Update};
 
-use super::{Action, CostReport, Reports, StoredValue};
-use crate::cost_merge::{AgentValue, CostAggregation};
+use super::votes::{Ballot, StoredValue, Votes};
+use super::{Action, Author, CostReport, Reports};
+use crate::cost_merge::CostAggregation;
+
+/// The longest time between the first reports of agents that count as one fleet right away.
+const MAX_FIRST_ROUND: Duration = Duration::from_secs(30);
+
+/// The options of a session that decide its votes.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct VotingRules {
+    pub aggregation: CostAggregation,
+    /// That of the agents that have none of their own.
+    pub time_to_live: Option<Duration>,
+}
+
+/// The new votes of each row that a report affects. A row without any is no longer reported.
+#[derive(Debug)]
+pub struct NewVotes(pub(super) Vec<(usize, Option<Votes>)>);
 
 impl Reports {
-    /// Returns the update that sets the entries that `report` affects to their new aggregates. An
-    /// entry without values keeps its last one, unless it is a sum. `time_to_live` is that of the
-    /// session.
+    /// Returns the update that sets the entries that `report` affects, and their new votes.
     ///
-    /// O(costs · agents log agents). A withdrawal, and the return of an overdue agent, scan all
-    /// values.
-    pub fn merge(
-        &self,
-        report: &CostReport,
-        aggregation: CostAggregation,
-        time_to_live: Option<Duration>,
-    ) -> Update {
-        let own_index = self.slots.get(&report.agent).map(|slot| slot.index);
-        let reported = report.costs.iter().map(|&(row, value)| (row as usize, value));
-        let reported = BTreeMap::from_iter(reported);
-        let mut rows = self.other_affected_rows(report, aggregation, time_to_live);
-        rows.extend(reported.keys());
+    /// O(costs · agents log agents). A withdrawal, a silence, and the return of an overdue agent scan
+    /// all values.
+    pub fn merge(&self, report: &CostReport, rules: VotingRules) -> (Update, NewVotes) {
+        let slot = self.slot_index(&report.agent);
+        let now = report.received_at;
+        let first_round = rules.time_to_live.map_or(MAX_FIRST_ROUND, |time| time / 2);
+
+        let mut rows = BTreeMap::from_iter(self.other_rows(report, rules).map(|row| (row, None)));
+        rows.extend(report.costs.iter().map(|&(row, value)| (row as usize, Some(value))));
+        let witnesses = self.witnesses(report, rules);
 
         let mut update = Update::default();
-        for row in rows {
-            let new_value = reported.get(&row).copied();
-            let is_replaced = report.withdraws || new_value.is_some();
-            let stored = self.rows.get(&row).into_iter().flatten();
-            let kept = stored.filter(|stored| !(is_replaced && Some(stored.0) == own_index));
-
-            let mut values = Vec::from_iter(kept.map(StoredValue::agent_value));
-            values
-                .extend(new_value.map(|value| AgentValue { value, confidence: report.confidence }));
-            if let Some(aggregate) = aggregation.merge(values) {
-                update.edit_b(row, Change::Set(aggregate), None);
+        let mut new_votes = Vec::with_capacity(rows.len());
+        for (row, value) in rows {
+            let votes = self.rows.get(&row).cloned().unwrap_or_default();
+            let mut ballot = Ballot::new(votes, rules.aggregation);
+            match (value, report.action) {
+                (Some(value), _) => {
+                    let sent_at = report.sent_at.unwrap_or(StoredValue::NEVER);
+                    let plain = StoredValue::new(slot, value, report.confidence);
+                    let new = StoredValue { sent_at, received_at: now, ..plain };
+                    ballot.put(new, first_round.min(MAX_FIRST_ROUND));
+                }
+                (None, Action::Remove) => ballot.dismiss(slot),
+                (None, Action::Expire { .. }) => _ = ballot.take(slot),
+                (None, Action::Silence { .. }) => ballot.set_silent(slot, true),
+                (None, Action::Report) if report.withdraws => ballot.withdraw(slot),
+                (None, Action::Report | Action::Join) => ballot.set_silent(slot, false),
             }
+
+            let may_vote = witnesses
+                .as_ref()
+                .is_none_or(|witnesses| self.agents_of(row).any(|slot| witnesses.contains(&slot)));
+            if may_vote && let Some(value) = ballot.vote(now) {
+                update.edit_b(row, Change::Set(value), None);
+            }
+            new_votes.push((row, ballot.finish()));
         }
-        update
+        (update, NewVotes(new_votes))
     }
 
-    /// Returns the rows for which the agent has stored values, if they are to be aggregated again.
-    ///
-    /// Agents that fail together expire one by one, and the last would decide their entries alone.
-    /// An expiry therefore leaves an entry as it is if all of its other agents are overdue. Each of
-    /// them either expires too, or returns, which aggregates all of its entries. In a sum, no agent
-    /// decides for the others.
-    fn other_affected_rows(
-        &self,
-        report: &CostReport,
-        aggregation: CostAggregation,
-        time_to_live: Option<Duration>,
-    ) -> BTreeSet<usize> {
-        let is_overdue =
-            |agent: &str| self.members.is_overdue(agent, time_to_live, report.received_at);
-        let is_affected = report.withdraws || is_overdue(&report.agent);
-        let Some(own) = self.slots.get(&report.agent).filter(|_| is_affected) else {
-            return BTreeSet::new();
+    /// Iterates over the rows for which the agent has values, if `report` affects all of them.
+    fn other_rows(&self, report: &CostReport, rules: VotingRules) -> impl Iterator<Item = usize> {
+        let is_affected = match report.action {
+            Action::Join if report.author == Author::Listed => false,
+            Action::Report | Action::Join if !report.withdraws => {
+                self.members.is_overdue(&report.agent, rules.time_to_live, report.received_at)
+            }
+            Action::Report | Action::Join | Action::Remove => true,
+            Action::Expire { .. } | Action::Silence { .. } => true,
         };
+        let own = self.slots.get(&report.agent).filter(|_| is_affected);
+        own.into_iter().flat_map(|own| {
+            let rows = self.rows.iter().filter(|(_, votes)| votes.of(own.index).is_some());
+            rows.map(|(&row, _)| row)
+        })
+    }
 
-        let has_value = |row: &usize| self.agents_of(*row).any(|index| index == own.index);
-        let mut rows = BTreeSet::from_iter(self.rows.keys().copied().filter(has_value));
-        if matches!(report.action, Action::Expire { .. }) && aggregation != CostAggregation::Sum {
-            let others = self.slots.iter().filter(|(name, _)| **name != report.agent);
-            let punctual = others.filter(|(name, _)| !is_overdue(name));
-            let punctual = BTreeSet::from_iter(punctual.map(|(_, slot)| slot.index));
-            rows.retain(|row| self.agents_of(*row).any(|index| punctual.contains(&index)));
+    /// For a silence or an expiry, returns the slots of which an entry needs one in order to change.
+    ///
+    /// Agents that fail together lapse one by one, and the last would decide their entries alone. An
+    /// entry therefore stays as it is if all of its other agents are overdue. Each of them either lapses
+    /// too, or returns, which aggregates all of its entries. In a sum, no agent decides for the others.
+    fn witnesses(&self, report: &CostReport, rules: VotingRules) -> Option<BTreeSet<u16>> {
+        let is_lapse = matches!(report.action, Action::Expire { .. } | Action::Silence { .. });
+        if !is_lapse || rules.aggregation == CostAggregation::Sum {
+            return None;
         }
-        rows
+        let is_punctual = |name: &str| {
+            name != report.agent
+                && !self.members.is_overdue(name, rules.time_to_live, report.received_at)
+        };
+        let punctual = self.slots.iter().filter(|(name, _)| is_punctual(name));
+        Some(punctual.map(|(_, slot)| slot.index).collect())
     }
 }

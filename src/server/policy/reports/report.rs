@@ -68,6 +68,11 @@ pub enum Action {
     Expire {
         last_heard: i64,
     },
+    /// Marks an agent as silent, unless it has been heard since `last_heard`. Only the session queues
+    /// this, so it never crosses a link.
+    Silence {
+        last_heard: i64,
+    },
 }
 
 /// The result of authenticating an agent's report of entries of `b`: the agent's public key, or the
@@ -92,7 +97,7 @@ pub enum Author {
     Listed,
     /// A join or a removal by a caller with the `admin` permission.
     Administrator,
-    /// An expiry, which only the session itself can queue.
+    /// A silence or an expiry, which only the session itself can queue.
     Session,
 }
 
@@ -111,9 +116,22 @@ impl CostReport {
     pub fn next_state(&self) -> AgentState {
         match self.action {
             Action::Report if self.withdraws && !self.has_values() => AgentState::Left,
-            Action::Report | Action::Join => AgentState::Active,
+            Action::Report | Action::Join | Action::Silence { .. } => AgentState::Active,
             Action::Remove => AgentState::Removed,
             Action::Expire { .. } => AgentState::Expired,
+        }
+    }
+
+    /// Returns whether this report can add to what the session stores.
+    pub fn may_grow(&self) -> bool {
+        self.next_state() == AgentState::Active && !matches!(self.action, Action::Silence { .. })
+    }
+
+    /// Keeps only the values of the rows that pass `test`. Their labels are no longer needed.
+    pub(super) fn retain_costs(&mut self, test: impl Fn(u32) -> bool) {
+        if !self.costs.iter().all(|&(row, _)| test(row)) {
+            self.costs.retain(|&(row, _)| test(row));
+            self.labels.clear();
         }
     }
 

@@ -1,10 +1,9 @@
 //! How much a session stores for its agents, and how much a report adds to that.
 
-use super::membership::AgentState;
 use super::{CostReport, Reports, StoredValue};
 
 const VALUE_BYTES: usize = size_of::<StoredValue>();
-const ROW_BYTES: usize = 80;
+const ROW_BYTES: usize = 144;
 /// The memory of each of an agent's records: its slot, its latest report and its membership.
 const RECORD_BYTES: usize = 256;
 const RECORDS_PER_AGENT: usize = 3;
@@ -24,7 +23,7 @@ impl ReportVolume {
 
     /// Returns the most that `report` can add to any session. O(1).
     pub fn upper_bound(report: &CostReport) -> Self {
-        if report.next_state() != AgentState::Active {
+        if !report.may_grow() {
             return Self::default();
         }
         Self::new(report.costs.len(), report.costs.len(), RECORDS_PER_AGENT)
@@ -32,14 +31,14 @@ impl ReportVolume {
 }
 
 impl Reports {
-    /// Returns what is stored. O(agents).
+    /// Returns what is stored.
     pub fn volume(&self) -> ReportVolume {
         let members = self.members.active() + self.members.departed();
         let records = self.slots.len() + self.latest.len() + members;
         ReportVolume::new(self.value_count(), self.rows.len(), records)
     }
 
-    /// Returns what [`clear_values`](Self::clear_values) frees. O(agents).
+    /// Returns what [`clear_values`](Self::clear_values) frees.
     pub fn value_volume(&self) -> ReportVolume {
         ReportVolume::new(self.value_count(), self.rows.len(), self.slots.len())
     }
@@ -48,7 +47,7 @@ impl Reports {
     ///
     /// O(costs · agents); a withdrawal scans all rows.
     pub fn growth(&self, report: &CostReport) -> ReportVolume {
-        if report.next_state() != AgentState::Active {
+        if !report.may_grow() {
             return ReportVolume::default();
         }
         let agent = &report.agent;
@@ -61,14 +60,20 @@ impl Reports {
         let rows = || report.costs.iter().map(|(row, _)| *row as usize);
         if !report.withdraws {
             let values = rows().filter(|row| !self.agents_of(*row).any(is_own)).count();
-            let new_rows = rows().filter(|row| !self.is_reported(*row)).count();
+            let new_rows = rows().filter(|row| !self.rows.contains_key(row)).count();
             return ReportVolume::new(values, new_rows, records);
         }
 
-        let has_no_other_agent = |row: &usize| self.agents_of(*row).all(is_own);
-        let freed_rows = self.rows.keys().copied().filter(has_no_other_agent).count();
+        // A row that has lost agents by expiry remains, to remember its quorum.
+        let is_only_own = |row: &usize| {
+            self.rows.get(row).is_none_or(|votes| {
+                votes.decision.is_none_or(|decision| decision.fleet <= 1)
+                    && matches!(votes.values[..], [only] if is_own(only.slot))
+            })
+        };
+        let freed_rows = self.rows.keys().copied().filter(is_only_own).count();
         let freed = ReportVolume::new(slot.map_or(0, |slot| slot.values), freed_rows, 0);
-        let new_rows = rows().filter(has_no_other_agent).count();
+        let new_rows = rows().filter(is_only_own).count();
         let added = ReportVolume::new(report.costs.len(), new_rows, records);
         ReportVolume {
             values: added.values.saturating_sub(freed.values),
@@ -84,7 +89,7 @@ mod tests {
 
     use super::*;
     use crate::ids::SystemVersion;
-    use crate::reports::Author;
+    use crate::reports::{Author, VotingRules};
 
     #[test]
     fn predicted_growth_equals_the_growth_of_recording_a_report() {
@@ -104,7 +109,8 @@ mod tests {
 
             let before = reports.volume();
             let predicted = reports.growth(&report);
-            reports.record(&report, SystemVersion(version as u64));
+            let (_, votes) = reports.merge(&report, VotingRules::default());
+            reports.record(&report, votes, SystemVersion(version as u64));
             let after = reports.volume();
             let values = after.values.saturating_sub(before.values);
             let bytes = after.bytes.saturating_sub(before.bytes);

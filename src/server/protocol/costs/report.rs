@@ -47,7 +47,8 @@ pub struct ReportBody {
     #[schemars(length(min = 1, max = MAX_NAME_BYTES))]
     pub node_id: String,
     /// The time at which the report was sent, as an RFC 3339 string or milliseconds since the Unix
-    /// epoch. A report that is older than the agent's latest is rejected.
+    /// epoch. A value that is older than the agent's latest for its entry is skipped, and a report
+    /// with only such values is rejected.
     #[schemars(extend("minimum" = 0, "maximum" = MAX_TIMESTAMP_MS))]
     pub timestamp: Option<Time>,
     /// Distinct entries of `b`, and the agent's values for them.

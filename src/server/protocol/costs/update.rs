@@ -31,8 +31,8 @@ pub(crate) struct UpdateHeader {
     #[schemars(with = "Option<FeedName>")]
     pub feed: Option<String>,
     /// The time at which the update was sent, as an RFC 3339 string or milliseconds since the Unix
-    /// epoch. With `update_id`, it lets the server reject a duplicate that arrives after the ID has
-    /// been forgotten.
+    /// epoch. With `update_id`, it orders the values that the sender sets, and lets the server reject
+    /// a duplicate that arrives after the ID has been forgotten.
     pub timestamp: Option<Time>,
     /// The sender's name. Together with `sequence` or `update_id` it forms an idempotency key, so
     /// that a retried update is applied only once.

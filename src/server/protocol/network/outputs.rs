@@ -6,6 +6,7 @@ use serde_json::{Value, json};
 use weir_policy::ids::{SessionName, SystemVersion};
 use weir_solver::{Limits, Network, OutputValue, Update};
 
+use crate::json::is_default;
 use crate::parse::limits::MAX_EDITS;
 use crate::parse::{Findings, Json, Numbers};
 use crate::problem::Problem;
@@ -21,6 +22,9 @@ pub struct OutputsResponse {
     pub system_version: SystemVersion,
     /// Whether `x` meets the tolerance at `system_version`. The error bounds hold in either case.
     pub converged: bool,
+    /// Number of reported entries of `b` that are stale or lack a quorum. Present if there are any.
+    #[serde(skip_serializing_if = "is_default")]
+    pub doubtful_inputs: usize,
     /// In the order of `names`; without it, the edges and then the other outputs.
     pub outputs: Vec<OutputValue>,
 }

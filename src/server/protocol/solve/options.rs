@@ -103,7 +103,7 @@ pub struct Options {
     #[schemars(extend("default" = defaults().stream.aggregation().as_str()))]
     pub cost_aggregation: Option<CostAggregation>,
     /// Time of silence after which an agent expires and its values are withdrawn, in milliseconds.
-    /// An agent can set its own. By default, agents do not expire.
+    /// An agent can set its own. By default, agents do not expire, but are marked as `silent`.
     pub agent_time_to_live_ms: Option<TimeToLive>,
     /// Whether the session stays open after it is solved, and accepts updates.
     #[schemars(extend("default" = defaults().stream.live))]

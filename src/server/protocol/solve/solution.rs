@@ -25,6 +25,9 @@ pub struct SolutionResponse<'a> {
     /// system than its publishers intended. It remains until the system is replaced.
     #[serde(skip_serializing_if = "is_default")]
     pub missed_feed_updates: bool,
+    /// Number of reported entries of `b` that are stale or lack a quorum. Present if there are any.
+    #[serde(skip_serializing_if = "is_default")]
+    pub doubtful_inputs: usize,
     pub system_version: SystemVersion,
     /// The latest system version for which `x` is known to meet the tolerance.
     #[serde(skip_serializing_if = "Option::is_none")]

@@ -8,12 +8,16 @@ use weir_policy::cost_merge::CostAggregation;
 use weir_policy::reports::Reports;
 use weir_policy::reports::membership::AgentState;
 
+use crate::json::is_default;
 use crate::values::timestamp::Timestamp;
 
 /// The number of a session's agents, and the options that apply to them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct MembershipStatus {
     pub active: usize,
+    /// Number of agents that have not been heard for longer than usual.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub silent: usize,
     /// Number of agents that have left, have expired or were removed, and are still remembered.
     pub departed: usize,
     pub cost_aggregation: CostAggregation,
@@ -29,6 +33,9 @@ pub struct AgentStatus {
     pub state: AgentState,
     /// Time at which the agent entered its `state`.
     pub since: Timestamp,
+    /// Present if the agent is `silent`, and then equal to `since`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub silent_since: Option<Timestamp>,
     /// Time of the agent's latest join or accepted report, by the server's clock.
     pub last_heard: Timestamp,
     /// Number of accepted reports with values.
@@ -68,6 +75,9 @@ impl AgentStatus {
                 node_id: name.clone(),
                 state: member.state,
                 since: Timestamp { unix_microseconds: member.since },
+                silent_since: member
+                    .silent_since
+                    .map(|unix_microseconds| Timestamp { unix_microseconds }),
                 last_heard: Timestamp { unix_microseconds: member.last_heard },
                 reports: member.reports,
                 confidence: member.confidence,
@@ -82,6 +92,15 @@ impl AgentStatus {
             }
         });
         agents.collect()
+    }
+
+    /// Gives a silent agent its state, which does not cross links. See [`AgentState::Silent`].
+    #[must_use]
+    pub fn for_response(self) -> Self {
+        match self.silent_since {
+            Some(since) => Self { state: AgentState::Silent, since, ..self },
+            None => self,
+        }
     }
 }
 

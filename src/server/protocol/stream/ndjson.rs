@@ -179,6 +179,7 @@ fn write_live(object: &mut JsonObject<'_>, live: &LiveStatus) {
     let LiveStatus {
         converged,
         missed_feed_updates,
+        doubtful_inputs,
         residual_is_bound,
         settled,
         strategy,
@@ -188,6 +189,9 @@ fn write_live(object: &mut JsonObject<'_>, live: &LiveStatus) {
     object.boolean("converged", *converged);
     if *missed_feed_updates {
         object.boolean("missed_feed_updates", true);
+    }
+    if *doubtful_inputs > 0 {
+        object.integer("doubtful_inputs", *doubtful_inputs as u64);
     }
     if *residual_is_bound {
         object.boolean("residual_is_bound", true);

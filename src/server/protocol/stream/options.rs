@@ -7,6 +7,7 @@ use std::time::Duration;
 use weir_policy::cost_merge::CostAggregation;
 use weir_policy::ids::SessionName;
 use weir_policy::publish_interval::UpdateEvery;
+use weir_policy::reports::VotingRules;
 use weir_solver::advanced::PartialXLimit;
 
 use crate::feeds::FeedCursor;
@@ -91,6 +92,10 @@ impl Default for StreamOptions {
 impl StreamOptions {
     pub fn aggregation(&self) -> CostAggregation {
         self.cost_aggregation.unwrap_or_default()
+    }
+
+    pub fn voting_rules(&self) -> VotingRules {
+        VotingRules { aggregation: self.aggregation(), time_to_live: self.agent_time_to_live }
     }
 
     /// Returns the part of `x` that the subscriber that sent these options receives.

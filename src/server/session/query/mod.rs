@@ -184,6 +184,8 @@ pub struct OutputsResult {
     pub system_version: SystemVersion,
     /// Whether `x` meets its tolerance at that version.
     pub converged: bool,
+    #[serde(default)]
+    pub doubtful_inputs: usize,
     pub values: Vec<OutputValue>,
 }
 

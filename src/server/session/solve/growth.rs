@@ -57,7 +57,7 @@ impl Solve {
         // A retry of a forgotten sequence number is rejected, but one of a forgotten ID could be
         // applied twice.
         if let (Err(Shortage::Refused(_)), UpdateKey::Sequence(_)) = (&result, &source.key) {
-            self.has_forgotten_keys |= self.accepted.forget_older_sequences();
+            self.outdates_log |= self.accepted.forget_older_sequences();
             if self.accepted.memory_bytes() < table_bytes {
                 return Ok(());
             }
@@ -70,7 +70,7 @@ impl Solve {
     fn is_void(&self, update: &mut SourcedUpdate, agents: AgentRules) -> bool {
         let status = match (&mut update.content, &update.source) {
             (UpdateContent::Report(report), _) => {
-                return self.check_report(report, agents).is_err();
+                return self.check_report(&mut report.clone(), agents).is_err();
             }
             (UpdateContent::Edits(edits), Some(source)) => self.accepted.lookup(source, &**edits),
             (UpdateContent::Replacement(replacement), Some(source)) => {

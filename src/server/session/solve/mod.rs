@@ -57,8 +57,8 @@ pub struct Solve {
     /// The system's part of its tenant's stored bytes, if it is persisted.
     stored: Weak<StoredBytes>,
     memory: MemoryBudget,
-    /// Whether idempotency keys have been forgotten that a replay of the log would bring back.
-    has_forgotten_keys: bool,
+    /// Whether idempotency keys or votes have been forgotten that a replay of the log would bring back.
+    outdates_log: bool,
     /// Whether the final `x` is checked against every row of `A x = b` before it is published.
     verifies_result: bool,
     /// Whether the solve stays live after any failure, unless its memory is corrupted.
@@ -120,7 +120,7 @@ impl Solve {
         let initial_x = solver.take_replaced_guess().unwrap_or_else(|| solver.iterate());
         Self {
             memory: MemoryBudget::default(),
-            has_forgotten_keys: false,
+            outdates_log: false,
             requested_options: solver.options().clone(),
             solver,
             accepted: IdempotencyTable::default(),
@@ -190,6 +190,10 @@ impl Solve {
 
     pub fn solver(&self) -> &Solver {
         &self.solver
+    }
+
+    pub fn reports(&self) -> &Reports {
+        &self.reports
     }
 
     pub fn members(&self) -> &Membership {
@@ -344,7 +348,7 @@ impl Solve {
 
         // A replacement or a growth is recorded as a checkpoint instead of as updates.
         let is_rebuilt = batch.is_replaced || batch.has_grown;
-        let outdates_log = take(&mut self.has_forgotten_keys) || is_rebuilt;
+        let outdates_log = take(&mut self.outdates_log) || is_rebuilt;
         if recording.checkpoint || (outdates_log && recording.updates) {
             report.checkpoint = Some(Box::new(self.checkpoint()));
             stopwatch.lap(Work { nonzeros: self.copy_work(), flops: 0 });

@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use weir_policy::admission::Overload;
-use weir_policy::cost_merge::CostAggregation;
 use weir_policy::idempotency::Watermark;
 use weir_policy::ids::{SessionId, SystemVersion};
 use weir_policy::reports::ReportError;
+use weir_policy::reports::VotingRules;
 use weir_policy::reports::membership::DEFAULT_MAX_AGENTS;
 use weir_policy::scheduling::{Lane, QueueLength};
 use weir_policy::tenant_quota::{QuotaError, QuotaKind};
@@ -64,9 +64,7 @@ pub struct QuantumInput {
 /// What a worker needs to apply agents' reports and to list the agents.
 #[derive(Debug, Clone, Copy)]
 pub struct AgentRules {
-    pub aggregation: CostAggregation,
-    /// That of the agents that have none of their own.
-    pub time_to_live: Option<Duration>,
+    pub voting: VotingRules,
     pub max_agents: usize,
     /// The time at which the reports count as received.
     pub now: Timestamp,
@@ -75,8 +73,7 @@ pub struct AgentRules {
 impl Default for AgentRules {
     fn default() -> Self {
         Self {
-            aggregation: CostAggregation::default(),
-            time_to_live: None,
+            voting: VotingRules::default(),
             max_agents: DEFAULT_MAX_AGENTS,
             now: Timestamp::default(),
         }

@@ -148,8 +148,11 @@ impl Solve {
                 Ok(QueryResult::Checkpoint(checkpoint))
             }
             Query::Agents(_) => {
-                let list =
-                    AgentStatus::list(&self.reports, agents.aggregation, agents.time_to_live);
+                let list = AgentStatus::list(
+                    &self.reports,
+                    agents.voting.aggregation,
+                    agents.voting.time_to_live,
+                );
                 stopwatch.lap(Work { nonzeros: self.agent_list_work(), flops: 0 });
                 Ok(QueryResult::Agents(Box::new(list)))
             }
@@ -204,7 +207,8 @@ impl Solve {
         let values = values?;
         let system_version = self.system_version();
         let converged = self.solver.is_settled();
-        Ok(OutputsResult { system_version, converged, values })
+        let doubtful_inputs = self.reports.doubtful_count();
+        Ok(OutputsResult { system_version, converged, doubtful_inputs, values })
     }
 
     /// Recomputes the residuals of the sampled rows and checks the state against them.

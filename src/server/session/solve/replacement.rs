@@ -8,7 +8,7 @@
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
-use weir_policy::idempotency::AppliedUpdate;
+use weir_policy::idempotency::{AppliedUpdate, AssignmentOrder};
 use weir_policy::ids::{SystemVersion, UpdateSource};
 use weir_policy::session_size::SessionSize;
 use weir_protocol::problem::{Problem, ProblemKind};
@@ -109,6 +109,7 @@ impl Solve {
 
         // The reported values were for the old `b`, whose rows may now mean something else.
         self.reports.clear_values();
+        self.accepted.assignments = AssignmentOrder::default();
         self.measure_size();
         self.changes.resize(self.solver.order());
         Ok(version)

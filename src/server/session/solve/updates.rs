@@ -5,13 +5,14 @@ use std::borrow::Cow;
 use std::sync::Arc;
 
 use weir_policy::admission::Overload;
-use weir_policy::idempotency::{AppliedUpdate, Content, KeyStatus};
+use weir_policy::idempotency::{Content, KeyStatus};
 use weir_policy::ids::{SystemVersion, UpdateSource};
 use weir_policy::reports::CostReport;
 use weir_policy::reports::membership::AgentState;
 use weir_policy::scheduling::QuantumBudget;
 use weir_protocol::storage::record::UpdateRecord;
 use weir_protocol::stream::frame::AgentChanged;
+use weir_protocol::values::timestamp::Timestamp;
 use weir_runtime::moment::Moment;
 use weir_runtime::stopwatch::Stopwatch;
 use weir_solver::advanced::{Applied, Diagnosis, NoSuggestions, SolverExt, UpdateStats, Work};
@@ -135,12 +136,14 @@ impl Solve {
         batch: &mut UpdateBatch,
         work: &mut Work,
     ) -> Result<SystemVersion, UpdateVerdict> {
-        let SourcedUpdate { content, source, .. } = update;
+        let SourcedUpdate { content, source, is_from_feed, .. } = update;
         let QuantumInput { now, agents, recording, .. } = batch.input;
         let order = self.solver.order();
 
         let (record, nodes) = match content {
-            UpdateContent::Edits(update) => self.apply_edits(update, source, now)?,
+            UpdateContent::Edits(update) => {
+                self.apply_edits(update, source, now, (!is_from_feed).then_some(agents.now))?
+            }
             UpdateContent::Report(report) => {
                 let previous_state = self.members().state(&report.agent);
                 let has_values = !report.costs.is_empty();
@@ -207,17 +210,47 @@ impl Solve {
     }
 
     /// Checks and applies a client's edits. Returns the same as [`Self::commit`].
+    ///
+    /// With a `wall_time`, the values that the sender has superseded are skipped. An update from a
+    /// feed has none: all followers must apply the same edits, in the order of the feed.
     pub(crate) fn apply_edits(
         &mut self,
-        update: Arc<Update>,
+        mut update: Arc<Update>,
         source: Option<UpdateSource>,
         now: Moment,
+        wall_time: Option<Timestamp>,
     ) -> Result<(UpdateRecord, Vec<u32>), UpdateVerdict> {
         self.go_live();
         self.check_key(&*update, source.as_ref(), now)?;
+
+        let mut sent_digest = None;
+        if let Some((source, wall_time)) = source.as_ref().zip(wall_time) {
+            let time = wall_time.unix_microseconds;
+            let remaining = self.accepted.without_superseded(&update, source, time);
+            if let Some(remaining) = remaining.map_err(UpdateVerdict::TooOld)? {
+                sent_digest = Some(update.digest());
+                update = Arc::new(remaining);
+            }
+        }
+
         self.check_unreported(&update)?;
         self.reserve_for_update(&update)?;
-        self.commit(update, source)
+        let (record, nodes) = self.commit(update, source, sent_digest)?;
+        self.release_entries(&record.delta, &nodes);
+        Ok((record, nodes))
+    }
+
+    /// Forgets the votes on the entries that `update` has edited, and on the changed `nodes`. Their
+    /// agents have expired, and the entries would otherwise remain doubtful.
+    fn release_entries(&mut self, update: &Update, nodes: &[u32]) {
+        if self.reports.rows().is_empty() {
+            return;
+        }
+        let indexed = self.solver.network().map(|network| network.index_edits(update));
+        let edits = indexed.as_deref().unwrap_or(update).b();
+        let rows = edits.iter().map(|edit| edit.position.row);
+        self.outdates_log |=
+            self.reports.release(rows.chain(nodes.iter().map(|&node| node as usize)));
     }
 
     /// Merges an agent's report into `b`. Returns the same as [`Self::commit`].
@@ -230,15 +263,14 @@ impl Solve {
         self.go_live();
         self.check_report(&mut report, agents)?;
         // A departure frees space, so it must succeed over the quota too.
-        if report.next_state() == AgentState::Active {
+        if report.may_grow() {
             self.reserve_for_history()?;
         }
-        report.received_at = agents.now.unix_microseconds;
 
         // A merged report is valid by itself, but the offsets of edges can take it out of range.
-        let update = self.reports.merge(&report, agents.aggregation, agents.time_to_live);
-        let (record, nodes) = self.commit(Arc::new(update), source)?;
-        self.reports.record(&report, record.version);
+        let (update, votes) = self.reports.merge(&report, agents.voting);
+        let (record, nodes) = self.commit(Arc::new(update), source, None)?;
+        self.reports.record(&report, votes, record.version);
         Ok((UpdateRecord { report: Some(report), ..record }, nodes))
     }
 
@@ -248,6 +280,7 @@ impl Solve {
         &mut self,
         update: Arc<Update>,
         source: Option<UpdateSource>,
+        sent_digest: Option<u64>,
     ) -> Result<(UpdateRecord, Vec<u32>), UpdateVerdict> {
         let (translated, nodes) = match self.solver.apply_and_translate(&update) {
             Ok(Applied { edits: Cow::Owned(plain), nodes }) => (Some(plain), nodes),
@@ -262,10 +295,12 @@ impl Solve {
         };
 
         let version = self.system_version();
-        if let Some(source) = source.clone() {
-            self.accepted.insert(source, AppliedUpdate::new(&*update, version));
+        let record =
+            UpdateRecord { delta: update, translated, report: None, source, sent_digest, version };
+        if let Some(source) = record.source.clone() {
+            self.accepted.insert_update(source, record.applied(), &record.delta);
         }
-        Ok((UpdateRecord { delta: update, translated, report: None, source, version }, nodes))
+        Ok((record, nodes))
     }
 
     /// Checks that `update` neither edits nor removes an entry of `b` that agents report.
@@ -324,7 +359,7 @@ impl Solve {
                 if !self.accepted.try_reserve(source, generation_ids, now) {
                     return Err(UpdateVerdict::TooManyIds);
                 }
-                self.has_forgotten_keys |= self.accepted.ids().newer.applied.len() < newer_ids;
+                self.outdates_log |= self.accepted.ids().newer.applied.len() < newer_ids;
                 Ok(())
             }
             KeyStatus::Duplicate(system_version) => {
@@ -337,12 +372,13 @@ impl Solve {
         }
     }
 
-    /// Checks that a report is valid and new, and fills in its rows.
+    /// Checks that a report is valid and new, fills in its rows and its time, and drops its outdated values.
     pub(super) fn check_report(
         &self,
         report: &mut CostReport,
         rules: AgentRules,
     ) -> Result<(), UpdateVerdict> {
+        report.received_at = rules.now.unix_microseconds;
         self.locate_report(report).map_err(|error| UpdateVerdict::Network(error.into()))?;
         let applied_version = self
             .reports

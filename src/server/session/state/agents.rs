@@ -1,11 +1,12 @@
-//! The expiry of silent agents.
+//! The check that marks agents as silent, or lets them expire.
 //!
-//! While an agent has a time to live, the session checks periodically whether agents get through to
-//! it, and records the interruptions. An expiry is queued like any other update.
+//! While it has an active agent, the session checks periodically whether agents get through to
+//! it, and records the interruptions. A silence or an expiry is queued like any other update.
 
 use std::time::Duration;
 
 use tokio::sync::oneshot;
+use weir_policy::cost_merge::CostAggregation;
 use weir_policy::reports::membership::Interruptions;
 use weir_protocol::status::{MembershipStatus, whole_milliseconds};
 use weir_protocol::values::timestamp::Timestamp;
@@ -34,8 +35,7 @@ pub(crate) struct ExpiryCheck {
 impl State {
     pub(super) fn agent_rules(&self) -> AgentRules {
         AgentRules {
-            aggregation: self.stream.aggregation(),
-            time_to_live: self.stream.agent_time_to_live,
+            voting: self.stream.voting_rules(),
             max_agents: self.limits.max_agents,
             now: self.wall_time(),
         }
@@ -44,11 +44,18 @@ impl State {
     pub(super) fn membership_status(&self) -> Option<MembershipStatus> {
         let status = MembershipStatus {
             active: self.summary.active_agents,
+            silent: self.summary.silent_agents,
             departed: self.summary.departed_agents,
             cost_aggregation: self.stream.aggregation(),
             agent_time_to_live_ms: self.stream.agent_time_to_live.map(whole_milliseconds),
         };
-        (status.active + status.departed > 0).then_some(status)
+        (status.active + status.silent + status.departed > 0).then_some(status)
+    }
+
+    /// Returns whether an active agent has a time to live. O(agents).
+    pub(super) fn can_agents_expire(&self) -> bool {
+        let Lifecycle::Local(solve) = &self.lifecycle else { return self.expiry_check.is_some() };
+        solve.members().shortest_time_to_live(self.stream.agent_time_to_live).is_some()
     }
 
     /// Counts the reports and the changes of membership in a quantum.
@@ -66,7 +73,7 @@ impl State {
     /// Starts, stops or retimes the check after the agents have changed. O(agents).
     pub(super) fn schedule_expiry_check(&mut self) {
         let Lifecycle::Local(solve) = &self.lifecycle else { return };
-        let shortest = solve.members().shortest_time_to_live(self.stream.agent_time_to_live);
+        let shortest = solve.members().shortest_pause(self.stream.agent_time_to_live);
         let period = shortest.map(|shortest| shortest / CHECKS_PER_TIME_TO_LIVE);
         if period == self.expiry_check.as_ref().map(|check| check.period) {
             return;
@@ -120,8 +127,12 @@ impl State {
         let Some(checked_at) = check.pending.take() else { return false };
 
         let time_to_live = self.stream.agent_time_to_live;
-        let expiries = solve.members().expiries(
+        // A sum would lose the parts of agents that expire to make room.
+        let is_sum = self.stream.aggregation() == CostAggregation::Sum;
+        let crowded = if is_sum { usize::MAX } else { self.limits.max_agents * 3 / 4 };
+        let expiries = solve.members().lapses(
             time_to_live,
+            crowded,
             &check.interruptions,
             checked_at.unix_microseconds,
         );

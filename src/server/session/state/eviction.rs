@@ -169,7 +169,7 @@ impl State {
             && self.queries.is_empty()
             && !self.has_readers()
             && !self.is_attached
-            && self.expiry_check.is_none()
+            && !self.can_agents_expire()
             && !self.setup.is_running()
             && !self.setup.is_finished()
             && self.log.is_fully_persisted()

@@ -28,7 +28,7 @@ impl State {
         }
         // Subscribers must have `x` when the signal says that it is settled.
         let mut bodies =
-            vec![FrameBody::Solution(to_solution(&state, &self.summary.labels, &self.stream))];
+            vec![FrameBody::Solution(to_solution(&state, &self.summary, &self.stream))];
         if self.certification.is_none() {
             // This marks the version as signaled, so that no iteration update signals it again.
             self.convergence.should_signal(state.system_version);
@@ -64,6 +64,7 @@ impl State {
             },
             converged: true,
             missed_feed_updates: self.stream.has_missed_feed_updates(),
+            doubtful_inputs: self.summary.doubtful_inputs,
             settled_version,
             skipped: 0,
         }

@@ -288,6 +288,7 @@ impl State {
             system_version,
             settled: settled_version >= Some(system_version),
             missed_feed_updates: self.stream.has_missed_feed_updates(),
+            doubtful_inputs: self.summary.doubtful_inputs,
             settled_version,
             unsolvable_reason: self.unsolvable_reason().map(|problem| problem.detail.clone()),
             unsolvable_problem: self.unsolvable_reason().cloned(),

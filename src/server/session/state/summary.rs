@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use weir_policy::ids::{SessionId, SystemVersion};
-use weir_policy::reports::membership::Membership;
+use weir_policy::reports::Reports;
 use weir_protocol::problem::warning::Warning;
 use weir_protocol::status::NetworkStatus;
 use weir_protocol::stream::frame::{
@@ -36,7 +36,9 @@ pub(crate) struct Summary {
     pub preconditioner: PreconditionerName,
     pub reasons: Vec<String>,
     pub active_agents: usize,
+    pub silent_agents: usize,
     pub departed_agents: usize,
+    pub doubtful_inputs: usize,
 }
 
 impl Summary {
@@ -57,7 +59,9 @@ impl Summary {
             preconditioner: solver.selection().preconditioner,
             reasons: solver.selection().reasons.clone(),
             active_agents: 0,
+            silent_agents: 0,
             departed_agents: 0,
+            doubtful_inputs: 0,
         }
     }
 
@@ -72,11 +76,14 @@ impl Summary {
         self.nonzeros = solve.solver().nonzeros();
         self.unknowns = solve.solver().order();
         self.network = solve.solver().network().map(Into::into);
-        self.count_agents(solve.members());
+        self.count_agents(solve.reports());
     }
 
-    pub(crate) fn count_agents(&mut self, members: &Membership) {
-        self.active_agents = members.active();
+    pub(crate) fn count_agents(&mut self, reports: &Reports) {
+        let members = &reports.members;
+        self.active_agents = members.active() - members.silent();
+        self.silent_agents = members.silent();
+        self.doubtful_inputs = reports.doubtful_count();
         self.departed_agents = members.departed();
     }
 
@@ -133,18 +140,24 @@ impl Summary {
                 memory_usage_mb,
                 flops: state.flops,
             },
-            live: state.live.map(|live| live_status(live, state.residual_is_bound, stream)),
+            live: state.live.map(|live| live_status(live, state.residual_is_bound, self, stream)),
             verification: Default::default(),
             swarm_consensus: Default::default(),
         }
     }
 }
 
-fn live_status(live: LiveReport, residual_is_bound: bool, stream: &StreamOptions) -> LiveStatus {
+fn live_status(
+    live: LiveReport,
+    residual_is_bound: bool,
+    summary: &Summary,
+    stream: &StreamOptions,
+) -> LiveStatus {
     let LiveReport { work_stats, error_bound, is_settled, settlement } = live;
     LiveStatus {
         converged: is_settled,
         missed_feed_updates: stream.has_missed_feed_updates(),
+        doubtful_inputs: summary.doubtful_inputs,
         residual_is_bound,
         settled: settlement.map(|settlement| SettledVersion {
             version: SystemVersion(settlement.version),
@@ -163,7 +176,7 @@ fn live_status(live: LiveReport, residual_is_bound: bool, stream: &StreamOptions
 /// Converts a state to a frame body without copying `x`.
 pub(crate) fn to_solution(
     state: &SolutionState,
-    labels: &Labels,
+    summary: &Summary,
     stream: &StreamOptions,
 ) -> Solution {
     Solution {
@@ -173,11 +186,12 @@ pub(crate) fn to_solution(
         residual_is_bound: state.residual_is_bound,
         converged: state.converged,
         missed_feed_updates: stream.has_missed_feed_updates(),
+        doubtful_inputs: summary.doubtful_inputs,
         unknowns: state.x.len() as u32,
         indices: None,
         accuracy: state.accuracy_fields(),
         x: Arc::clone(&state.x),
-        labels: labels.all(),
+        labels: summary.labels.all(),
     }
 }
 

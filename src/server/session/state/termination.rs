@@ -149,7 +149,7 @@ impl State {
             }
             // The subscribers of a live session must have `x` when a frame says that it is settled.
             let position = if self.stream.live { 0 } else { bodies.len() };
-            let body = FrameBody::Solution(to_solution(state, &self.summary.labels, &self.stream));
+            let body = FrameBody::Solution(to_solution(state, &self.summary, &self.stream));
             bodies.insert(position, body);
         }
         bodies.push(FrameBody::End(End {

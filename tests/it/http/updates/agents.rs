@@ -53,6 +53,13 @@ fn changes(session: &Session) -> impl Iterator<Item = Value> + use<> {
     changes.map(|frame| json!([frame["node_id"], frame["state"]]))
 }
 
+/// Returns that field of the status, the solution and the outputs.
+fn doubtful_inputs(session: &Session) -> [Value; 3] {
+    ["", "/solution", "/outputs"].map(|path| {
+        get(session.server, &format!("{}{path}", session.path())).json()["doubtful_inputs"].take()
+    })
+}
+
 #[test]
 fn join_returns_what_an_agent_needs_to_report() {
     let server = TestServer::start();
@@ -165,9 +172,88 @@ fn expired_agent_no_longer_blocks_updates() {
 
     session.assert_accepted(&report("meter", 1, 3.0));
     assert_eq!(changes.nth(1), Some(json!(["meter", "expired"])));
+    assert_eq!(doubtful_inputs(&session), [json!(1), json!(1), json!(1)]);
 
     session.assert_accepted(&json!({"delta_costs": {"indices": [0], "values": [1]}}));
     session.assert_first_cost(4.0);
+    assert_eq!(doubtful_inputs(&session), [Value::Null, Value::Null, Value::Null]);
+}
+
+#[test]
+fn agent_without_a_time_to_live_falls_silent_by_its_rhythm() {
+    let server = TestServer::start();
+    let session = open_with(server.address, json!({}));
+    let mut changes = changes(&session);
+    for timestamp in 1..=4 {
+        session.assert_accepted(&report("meter", timestamp, 3.0));
+        // The expiry of another agent makes a pause.
+        join(&session, json!({"node_id": "timer", "time_to_live_ms": 100}));
+        changes.find(|change| change[1] == "expired").unwrap();
+    }
+
+    eventually("the meter is silent", || (agents(&session)[0]["state"] == "silent").then_some(()));
+    assert_eq!(doubtful_inputs(&session)[0], 1);
+
+    join(&session, json!({"node_id": "meter"}));
+    assert_eq!(agents(&session)[0]["state"], "active");
+    assert_eq!(doubtful_inputs(&session)[0], Value::Null);
+}
+
+#[test]
+fn quorum_outlasts_an_expiry_a_crash_and_a_backup() {
+    let dir = tempfile::tempdir().unwrap();
+    let flags = ["--store", dir.path().to_str().unwrap()];
+    let mut server = Process::start(&flags);
+    let mut session = open_with(server.address, json!({"agent_time_to_live_ms": 500}));
+    let mut changes = changes(&session);
+    let reports = ["a", "b", "c", "d", "liar"].map(|name| report(name, 1, 3.0));
+    session.send(&json!(reports));
+    assert_eq!(changes.nth(9).unwrap()[1], "expired");
+
+    server.kill();
+    let server = Process::start(&flags);
+    session.server = server.address;
+    let export = get(server.address, &format!("{}/export", session.path())).bytes();
+    let server = TestServer::start();
+    let id = import(server.address, "", &export).json()["session_id"].take();
+    let session = Session { server: server.address, id };
+    session.assert_accepted(&report("liar", 2, 1e6));
+
+    session.assert_first_cost(3.0);
+    assert_eq!(doubtful_inputs(&session)[0], 1);
+}
+
+#[test]
+fn late_update_sets_only_its_newest_values_also_after_a_crash_and_a_backup() {
+    let dir = tempfile::tempdir().unwrap();
+    let flags = ["--store", dir.path().to_str().unwrap()];
+    let mut server = Process::start(&flags);
+    let matrix = [[1, 0, 0], [0, 1, 0], [0, 0, 1]];
+    let body =
+        json!({"matrix": matrix, "vector": [1, 1, 1], "options": {"live": true}}).to_string();
+    let id = post_json(server.address, "/api/v1/sessions", &body).json()["session_id"].take();
+    let mut session = Session { server: server.address, id };
+    let set = |sequence: u64, indices: &[usize]| {
+        let costs = json!({"indices": indices, "values": vec![sequence; indices.len()]});
+        json!({"source_node": "rtu", "sequence": sequence, "set_costs": costs})
+    };
+
+    session.assert_accepted(&set(8, &[0]));
+    session.assert_accepted(&set(7, &[0, 1]));
+    assert_eq!(problem_summary(&session.send(&set(6, &[1]))), "409 update-too-old /sequence");
+
+    server.kill();
+    let server = Process::start(&flags);
+    session.server = server.address;
+    assert_eq!(session.send(&set(7, &[0, 1]))["status"], "duplicate");
+
+    let export = get(server.address, &format!("{}/export", session.path())).bytes();
+    let server = TestServer::start();
+    let id = import(server.address, "", &export).json()["session_id"].take();
+    let session = Session { server: server.address, id };
+    session.assert_accepted(&set(5, &[0, 1, 2]));
+    let system = get(server.address, &format!("{}/system", session.path())).json();
+    assert_eq!([0, 1, 2].map(|row| system["vector"][row].as_f64()), [8.0, 7.0, 5.0].map(Some));
 }
 
 #[test]

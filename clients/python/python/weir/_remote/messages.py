@@ -13,7 +13,7 @@ from weir._errors import Problem
 from weir._live.outputs import Document
 from weir._solve import BoundKind
 
-AgentState = Literal["active", "left", "expired", "removed"]
+AgentState = Literal["active", "silent", "left", "expired", "removed"]
 
 
 def parse_time(timestamp: str) -> datetime:

@@ -30,8 +30,8 @@ class Agent:
     ----------
     name : str
         The name under which it reports.
-    state : {"active", "left", "expired", "removed"}
-        Only an active agent has values.
+    state : {"active", "silent", "left", "expired", "removed"}
+        Only an active or silent agent has values. Those of a silent one count only in a sum.
     since : datetime
         The time at which it entered that state.
     last_heard : datetime

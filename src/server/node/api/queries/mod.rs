@@ -11,7 +11,7 @@ use weir_policy::ids::{SessionId, SessionName, SystemVersion};
 use weir_policy::names::Binding;
 use weir_policy::residuals::ResidualHistory;
 use weir_protocol::agents::JoinedSession;
-use weir_protocol::status::{SessionState, SessionStatus};
+use weir_protocol::status::{AgentStatus, SessionState, SessionStatus};
 use weir_protocol::verification::certification::{CertificateRequest, Certification};
 use weir_session::error::NodeError;
 use weir_session::messages::{Challenge, UpdateVerdicts, Verification};
@@ -75,7 +75,9 @@ impl Node {
 
         let list = self.query(session, GetAgents);
         match self.inner.environment.clock.timeout(AGENT_LIST_TIMEOUT, list).await {
-            Some(Ok(agents)) => status.agents = agents,
+            Some(Ok(agents)) => {
+                status.agents = agents.into_iter().map(AgentStatus::for_response).collect()
+            }
             Some(Err(_)) | None => status.agents_unavailable = true,
         }
         Ok(status)

@@ -5,11 +5,11 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 use weir_policy::idempotency::{
-    AppliedUpdate, IdGeneration, IdempotencyTable, RecentIds, Watermark,
+    AppliedUpdate, AssignmentOrder, IdGeneration, IdempotencyTable, RecentIds, Watermark,
 };
 use weir_policy::ids::{PublicKey, SystemVersion};
-use weir_policy::reports::membership::MAX_AGENTS;
-use weir_policy::reports::{AgentSlot, LatestReport, Reports, StoredValue};
+use weir_policy::reports::membership::{MAX_AGENTS, Membership};
+use weir_policy::reports::{AgentSlot, Decision, LatestReport, Reports, StoredValue, Votes};
 
 use super::error::BackupError;
 use crate::values::keys::Hex;
@@ -22,6 +22,11 @@ pub(crate) struct BackupKeys {
     newer_ids: BackupIds,
     older_ids: BackupIds,
     watermarks: Vec<BackupWatermark>,
+    /// This field and the next are the order of assignments.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    floors: Vec<(Hex<8>, Hex<16>)>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    marks: Vec<(Hex<8>, Hex<16>)>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -59,6 +64,19 @@ pub(crate) struct BackupReports {
     /// Those of one row are in arrival order.
     values: Vec<BackupValue>,
     latest: Vec<BackupLatestReport>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    decisions: Vec<BackupDecision>,
+}
+
+#[derive(Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct BackupDecision {
+    row: usize,
+    value: f64,
+    fleet: u16,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    reduced_since: Option<i64>,
+    doubtful: bool,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -76,6 +94,12 @@ struct BackupValue {
     agent: u16,
     value: f64,
     confidence: f64,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    sent_at: Option<i64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    received_at: Option<i64>,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    repeated: bool,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -84,6 +108,12 @@ struct BackupLatestReport {
     name: String,
     sent_at: i64,
     digest: Hex<32>,
+    /// Whether the agent has lost no values, so that there is no `floor`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    complete: bool,
+    /// `sent_at` by default.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    floor: Option<i64>,
 }
 
 impl BackupKeys {
@@ -101,6 +131,8 @@ impl BackupKeys {
             newer_ids: BackupIds::new(&table.ids().newer),
             older_ids: BackupIds::new(&table.ids().older),
             watermarks: watermarks.collect(),
+            floors: encode_ranks(&table.assignments.floors),
+            marks: encode_ranks(&table.assignments.marks),
         }
     }
 
@@ -111,8 +143,20 @@ impl BackupKeys {
             (&*mark.sender, Watermark { sequence: mark.sequence, sent_at: mark.sent_at })
         });
         let ids = RecentIds { newer: self.newer_ids.decode(), older: self.older_ids.decode() };
-        IdempotencyTable::from_parts(sequences, watermarks, ids)
+        let mut table = IdempotencyTable::from_parts(sequences, watermarks, ids);
+        table.assignments =
+            AssignmentOrder { floors: decode_ranks(self.floors), marks: decode_ranks(self.marks) };
+        table
     }
+}
+
+fn encode_ranks(ranks: &BTreeMap<u64, i128>) -> Vec<(Hex<8>, Hex<16>)> {
+    ranks.iter().map(|(hash, rank)| (Hex(hash.to_le_bytes()), Hex(rank.to_le_bytes()))).collect()
+}
+
+fn decode_ranks(ranks: Vec<(Hex<8>, Hex<16>)>) -> BTreeMap<u64, i128> {
+    let decode = |(Hex(hash), Hex(rank))| (u64::from_le_bytes(hash), i128::from_le_bytes(rank));
+    ranks.into_iter().map(decode).collect()
 }
 
 impl BackupIds {
@@ -141,57 +185,90 @@ fn to_applied(Hex(digest): Hex<8>) -> AppliedUpdate {
 }
 
 impl BackupReports {
-    pub(crate) fn new(Reports { rows, slots, latest, members: _ }: &Reports) -> Self {
+    pub(crate) fn new(reports: &Reports) -> Self {
         // The indices of the slots may have gaps, so a value refers to its agent's place in `agents`.
-        let places: BTreeMap<u16, u16> = slots.values().map(|slot| slot.index).zip(0..).collect();
+        let indices = reports.slots.values().map(|slot| slot.index);
+        let places: BTreeMap<u16, u16> = indices.zip(0..).collect();
+        let known = |time: i64| (time != StoredValue::NEVER).then_some(time);
+
         let mut values = vec![];
-        for (&row, stored) in rows {
-            values.extend(stored.iter().map(|&StoredValue(slot, value, confidence)| BackupValue {
+        let mut decisions = vec![];
+        for (&row, votes) in reports.rows() {
+            values.extend(votes.values.iter().map(|stored| BackupValue {
                 row,
-                agent: places[&slot],
-                value,
-                confidence,
+                agent: places[&stored.slot],
+                value: stored.value,
+                confidence: stored.confidence,
+                sent_at: known(stored.sent_at),
+                received_at: known(stored.received_at),
+                repeated: stored.is_repeated,
             }));
+            if let Some(Decision { value, fleet, reduced_since, is_doubtful }) = votes.decision {
+                decisions.push(BackupDecision {
+                    row,
+                    value,
+                    fleet,
+                    reduced_since,
+                    doubtful: is_doubtful,
+                });
+            }
         }
 
-        let agents = slots.iter().map(|(name, slot)| BackupAgent {
+        let agents = reports.slots.iter().map(|(name, slot)| BackupAgent {
             name: name.clone(),
             public_key: slot.key.map(|key| Hex(key.0)),
         });
-        let latest = latest.iter().map(|(name, report)| BackupLatestReport {
+        let latest = reports.latest.iter().map(|(name, report)| BackupLatestReport {
             name: name.clone(),
             sent_at: report.sent_at,
             digest: Hex(report.digest),
+            complete: report.floor == StoredValue::NEVER,
+            floor: known(report.floor).filter(|floor| *floor != report.sent_at),
         });
-        Self { agents: agents.collect(), values, latest: latest.collect() }
+        Self { agents: agents.collect(), values, latest: latest.collect(), decisions }
     }
 
-    /// Returns reports without members, which have yet to pass [`Reports::is_valid`].
-    pub(crate) fn decode(self) -> Result<Reports, BackupError> {
+    /// Iterates over the names of the agents that have values.
+    pub(crate) fn agents(&self) -> impl Iterator<Item = &String> {
+        self.agents.iter().map(|agent| &agent.name)
+    }
+
+    /// Returns reports that have yet to pass [`Reports::is_valid`].
+    pub(crate) fn decode(self, members: Membership) -> Result<Reports, BackupError> {
         if self.agents.len() > MAX_AGENTS {
             return Err(BackupError::invalid(format!("more than {MAX_AGENTS} agents")));
         }
 
-        let mut reports = Reports::default();
+        let mut rows = BTreeMap::<usize, Votes>::new();
         let mut counts = vec![0_usize; self.agents.len()];
-        for BackupValue { row, agent, value, confidence } in self.values {
-            let Some(count) = counts.get_mut(usize::from(agent)) else {
+        for listed in self.values {
+            let Some(count) = counts.get_mut(usize::from(listed.agent)) else {
                 return Err(BackupError::invalid("`reports` is out of range"));
             };
             *count += 1;
-            let stored = reports.rows.entry(row).or_insert_with(|| Vec::with_capacity(1));
-            stored.push(StoredValue(agent, value, confidence));
+            let empty = || Votes { values: Vec::with_capacity(1), decision: None };
+            rows.entry(listed.row).or_insert_with(empty).values.push(StoredValue {
+                sent_at: listed.sent_at.unwrap_or(StoredValue::NEVER),
+                received_at: listed.received_at.unwrap_or(StoredValue::NEVER),
+                is_repeated: listed.repeated,
+                ..StoredValue::new(listed.agent, listed.value, listed.confidence)
+            });
+        }
+        for BackupDecision { row, value, fleet, reduced_since, doubtful } in self.decisions {
+            let decision = Decision { value, fleet, reduced_since, is_doubtful: doubtful };
+            rows.entry(row).or_default().decision = Some(decision);
         }
 
-        for (BackupAgent { name, public_key }, index) in self.agents.into_iter().zip(0..) {
-            let key = public_key.map(|Hex(key)| PublicKey(key));
-            reports.slots.insert(name, AgentSlot { index, key, values: counts[index as usize] });
-        }
-        for BackupLatestReport { name, sent_at, digest: Hex(digest) } in self.latest {
-            reports
-                .latest
-                .insert(name, LatestReport { sent_at, digest, version: SystemVersion(0) });
-        }
-        Ok(reports)
+        let slots =
+            self.agents.into_iter().zip(0..).map(|(BackupAgent { name, public_key }, index)| {
+                let key = public_key.map(|Hex(key)| PublicKey(key));
+                (name, AgentSlot { index, key, values: counts[index as usize] })
+            });
+        let latest = self.latest.into_iter().map(|latest| {
+            let BackupLatestReport { name, sent_at, digest: Hex(digest), complete, floor } = latest;
+            let floor = if complete { StoredValue::NEVER } else { floor.unwrap_or(sent_at) };
+            (name, LatestReport { sent_at, digest, version: SystemVersion(0), floor })
+        });
+        Ok(Reports::from_parts(rows, slots.collect(), latest.collect(), members))
     }
 }

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
-use weir_policy::reports::Reports;
 use weir_policy::reports::membership::{AgentState, Member, Membership};
+use weir_policy::reports::rhythm::Rhythm;
 
 use crate::status::whole_milliseconds;
 use crate::values::timestamp::Timestamp;
@@ -20,6 +20,11 @@ pub(crate) struct BackupMember {
     confidence: f64,
     network_latency: Option<f64>,
     time_to_live_ms: Option<u64>,
+    /// The interval in microseconds, and the number of pauses.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    rhythm: Option<(u64, u8)>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    silent_since: Option<i64>,
 }
 
 pub(crate) fn encode_members(membership: &Membership) -> Vec<BackupMember> {
@@ -32,19 +37,22 @@ pub(crate) fn encode_members(membership: &Membership) -> Vec<BackupMember> {
         confidence: member.confidence,
         network_latency: member.network_latency,
         time_to_live_ms: member.time_to_live.map(whole_milliseconds),
+        rhythm: (member.rhythm != Rhythm::default())
+            .then_some((member.rhythm.interval.as_micros() as u64, member.rhythm.pauses)),
+        silent_since: member.silent_since,
     });
     members.collect()
 }
 
-/// Returns the membership. An agent that has values in `reports` and is not among `members` becomes
+/// Returns the membership. An agent `with_values` that is not among `members` becomes
 /// an active member, last heard at `last_activity`.
-pub(crate) fn decode_members(
+pub(crate) fn decode_members<'a>(
     members: Vec<BackupMember>,
-    reports: &Reports,
+    with_values: impl Iterator<Item = &'a String>,
     last_activity: Timestamp,
 ) -> Membership {
     let unlisted = Member::new(AgentState::Active, last_activity.unix_microseconds);
-    let with_values = reports.slots.keys().map(|name| (name.clone(), unlisted));
+    let with_values = with_values.map(|name| (name.clone(), unlisted));
 
     let listed = members.into_iter().map(|listed| {
         let member = Member {
@@ -55,6 +63,11 @@ pub(crate) fn decode_members(
             confidence: listed.confidence,
             network_latency: listed.network_latency,
             time_to_live: listed.time_to_live_ms.map(Duration::from_millis),
+            rhythm: listed.rhythm.map_or_else(Rhythm::default, |(interval, pauses)| Rhythm {
+                interval: Duration::from_micros(interval),
+                pauses,
+            }),
+            silent_since: listed.silent_since,
         };
         (listed.name, member)
     });

@@ -165,8 +165,8 @@ impl BackupSession {
         };
 
         let last_activity = parse_time(&self.last_activity)?;
-        let mut reports = self.reports.decode()?;
-        reports.members = decode_members(self.members, &reports, last_activity);
+        let members = decode_members(self.members, self.reports.agents(), last_activity);
+        let reports = self.reports.decode(members)?;
         let checkpoint = Checkpoint {
             matrix: self.matrix.decode(order)?,
             b: self.b,

@@ -1,13 +1,17 @@
 //! The stored form of a session's agents and the values that they have reported.
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 use serde_bytes::ByteArray;
 use weir_policy::ids::{PublicKey, SystemVersion};
 use weir_policy::reports::membership::{AgentState, Member};
-use weir_policy::reports::{AgentSlot, LatestReport, Reports, StoredValue};
+use weir_policy::reports::rhythm::Rhythm;
+use weir_policy::reports::{AgentSlot, LatestReport, Reports};
 
 use super::RecordError;
-use super::values::{Array, Nanoseconds};
+use super::values::Nanoseconds;
+use super::votes::{ReportedValues, StoredDecisions};
 
 #[derive(Serialize, Deserialize)]
 pub(super) struct StoredAgents<'a> {
@@ -16,6 +20,8 @@ pub(super) struct StoredAgents<'a> {
     slots: Vec<StoredSlot<'a>>,
     latest: Vec<StoredLatestReport<'a>>,
     values: ReportedValues,
+    #[serde(default, skip_serializing_if = "StoredDecisions::is_empty")]
+    decisions: StoredDecisions,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -28,6 +34,11 @@ struct StoredMember<'a> {
     confidence: f64,
     network_latency: Option<f64>,
     time_to_live: Option<Nanoseconds>,
+    /// The interval, and the number of pauses.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    rhythm: Option<(Nanoseconds, u8)>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    silent_since: Option<i64>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -53,16 +64,9 @@ struct StoredLatestReport<'a> {
     sent_at: i64,
     digest: ByteArray<32>,
     version: u64,
-}
-
-/// A table of values. Those of one row of `b` are in arrival order.
-#[derive(Serialize, Deserialize)]
-struct ReportedValues {
-    rows: Array<'static, u32>,
-    /// The `index` of a slot.
-    slots: Array<'static, u16>,
-    values: Array<'static, f64>,
-    confidences: Array<'static, f64>,
+    /// `sent_at` by default.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    floor: Option<i64>,
 }
 
 impl<'a> StoredAgents<'a> {
@@ -71,15 +75,17 @@ impl<'a> StoredAgents<'a> {
             StoredSlot { name, index, public_key: key.map(|key| key.0.into()), values }
         });
         let latest = reports.latest.iter().map(|(name, latest)| {
-            let &LatestReport { sent_at, digest, version } = latest;
-            StoredLatestReport { name, sent_at, digest: digest.into(), version: version.0 }
+            let &LatestReport { sent_at, digest, version, floor } = latest;
+            let floor = (floor != sent_at).then_some(floor);
+            StoredLatestReport { name, sent_at, digest: digest.into(), version: version.0, floor }
         });
         let members = reports.members.iter().map(|(name, member)| StoredMember::new(name, member));
         Self {
             members: members.collect(),
             slots: slots.collect(),
             latest: latest.collect(),
-            values: ReportedValues::new(reports),
+            values: ReportedValues::new(reports.rows()),
+            decisions: StoredDecisions::new(reports.rows()),
         }
     }
 
@@ -89,49 +95,18 @@ impl<'a> StoredAgents<'a> {
             (name.to_owned(), AgentSlot { index, key, values })
         });
         let latest = self.latest.into_iter().map(|latest| {
-            let StoredLatestReport { name, sent_at, digest, version } = latest;
+            let StoredLatestReport { name, sent_at, digest, version, floor } = latest;
             let version = SystemVersion(version);
-            (name.to_owned(), LatestReport { sent_at, digest: digest.into_array(), version })
+            let floor = floor.unwrap_or(sent_at);
+            (name.to_owned(), LatestReport { sent_at, digest: digest.into_array(), version, floor })
         });
 
-        let mut reports = Reports {
-            rows: Default::default(),
-            slots: slots.collect(),
-            latest: latest.collect(),
-            members: self.members.into_iter().map(StoredMember::decode).collect(),
-        };
-        self.values.add_to(&mut reports)?;
-        Ok(reports)
-    }
-}
+        let members = self.members.into_iter().map(StoredMember::decode).collect();
 
-impl ReportedValues {
-    fn new(reports: &Reports) -> Self {
-        let rows = reports.rows.iter().flat_map(|(&row, values)| values.iter().map(move |_| row));
-        let values = || reports.rows.values().flatten();
-        Self {
-            rows: rows.map(|row| row as u32).collect(),
-            slots: values().map(|&StoredValue(slot, _, _)| slot).collect(),
-            values: values().map(|&StoredValue(_, value, _)| value).collect(),
-            confidences: values().map(|&StoredValue(_, _, confidence)| confidence).collect(),
-        }
-    }
-
-    fn add_to(self, reports: &mut Reports) -> Result<(), RecordError> {
-        let rows = self.rows.into_vec();
-        let slots = self.slots.into_column(rows.len())?;
-        let values = self.values.into_column(rows.len())?;
-        let confidences = self.confidences.into_column(rows.len())?;
-
-        let mut start = 0;
-        for same_row in rows.chunk_by(PartialEq::eq) {
-            let places = start..start + same_row.len();
-            start = places.end;
-            let stored =
-                places.map(|place| StoredValue(slots[place], values[place], confidences[place]));
-            reports.rows.insert(same_row[0] as usize, stored.collect());
-        }
-        Ok(())
+        let mut rows = BTreeMap::new();
+        self.values.add_to(&mut rows)?;
+        self.decisions.add_to(&mut rows)?;
+        Ok(Reports::from_parts(rows, slots.collect(), latest.collect(), members))
     }
 }
 
@@ -145,15 +120,29 @@ impl<'a> StoredMember<'a> {
             confidence,
             network_latency,
             time_to_live,
+            rhythm,
+            silent_since,
         } = member;
         let state = match state {
-            AgentState::Active => StoredState::Active,
+            AgentState::Active | AgentState::Silent => StoredState::Active,
             AgentState::Left => StoredState::Left,
             AgentState::Expired => StoredState::Expired,
             AgentState::Removed => StoredState::Removed,
         };
         let time_to_live = time_to_live.map(Into::into);
-        Self { name, state, since, last_heard, reports, confidence, network_latency, time_to_live }
+        let rhythm = (rhythm != Rhythm::default()).then(|| (rhythm.interval.into(), rhythm.pauses));
+        Self {
+            name,
+            state,
+            since,
+            last_heard,
+            reports,
+            confidence,
+            network_latency,
+            time_to_live,
+            rhythm,
+            silent_since,
+        }
     }
 
     fn decode(self) -> (String, Member) {
@@ -170,6 +159,11 @@ impl<'a> StoredMember<'a> {
             confidence: self.confidence,
             network_latency: self.network_latency,
             time_to_live: self.time_to_live.map(Into::into),
+            rhythm: self.rhythm.map_or_else(Rhythm::default, |(interval, pauses)| Rhythm {
+                interval: interval.into(),
+                pauses,
+            }),
+            silent_since: self.silent_since,
         };
         (self.name.to_owned(), member)
     }

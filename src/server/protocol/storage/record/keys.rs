@@ -1,8 +1,10 @@
 //! The stored form of a session's idempotency keys.
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 use weir_policy::idempotency::{
-    AppliedUpdate, IdGeneration, IdempotencyTable, RecentIds, Watermark,
+    AppliedUpdate, AssignmentOrder, IdGeneration, IdempotencyTable, RecentIds, Watermark,
 };
 use weir_policy::ids::SystemVersion;
 
@@ -16,6 +18,18 @@ pub(super) struct StoredKeys<'a> {
     newer_ids: StoredIds<'a>,
     older_ids: StoredIds<'a>,
     watermarks: Vec<StoredWatermark<'a>>,
+    /// This field and the next are the order of assignments.
+    #[serde(default, skip_serializing_if = "StoredRanks::is_empty")]
+    floors: StoredRanks,
+    #[serde(default, skip_serializing_if = "StoredRanks::is_empty")]
+    marks: StoredRanks,
+}
+
+/// A table of hashes, each with a sequence number or a timestamp in two's complement.
+#[derive(Default, Serialize, Deserialize)]
+struct StoredRanks {
+    hashes: Array<'static, u64>,
+    ranks: Array<'static, u128>,
 }
 
 /// A table of sequence numbers, oldest first.
@@ -66,6 +80,8 @@ impl<'a> StoredKeys<'a> {
             newer_ids: StoredIds::new(&table.ids().newer),
             older_ids: StoredIds::new(&table.ids().older),
             watermarks: watermarks.collect(),
+            floors: StoredRanks::new(&table.assignments.floors),
+            marks: StoredRanks::new(&table.assignments.marks),
         }
     }
 
@@ -80,7 +96,28 @@ impl<'a> StoredKeys<'a> {
             (sender, Watermark { sequence, sent_at })
         });
         let ids = RecentIds { newer: self.newer_ids.decode()?, older: self.older_ids.decode()? };
-        Ok(IdempotencyTable::from_parts(keys, watermarks, ids))
+        let mut table = IdempotencyTable::from_parts(keys, watermarks, ids);
+        table.assignments =
+            AssignmentOrder { floors: self.floors.decode()?, marks: self.marks.decode()? };
+        Ok(table)
+    }
+}
+
+impl StoredRanks {
+    fn new(ranks: &BTreeMap<u64, i128>) -> Self {
+        Self {
+            hashes: ranks.keys().copied().collect(),
+            ranks: ranks.values().map(|rank| rank.cast_unsigned()).collect(),
+        }
+    }
+
+    fn is_empty(&self) -> bool {
+        self.hashes.is_empty()
+    }
+
+    fn decode(self) -> Result<BTreeMap<u64, i128>, RecordError> {
+        let ranks = self.ranks.into_column(self.hashes.len())?.into_iter().map(u128::cast_signed);
+        Ok(self.hashes.into_vec().into_iter().zip(ranks).collect())
     }
 }
 

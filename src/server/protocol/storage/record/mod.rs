@@ -40,6 +40,7 @@ mod session;
 mod tests;
 mod updates;
 mod values;
+mod votes;
 
 use std::sync::Arc;
 
@@ -50,7 +51,7 @@ pub use roster::{roster_from_bytes, roster_to_bytes};
 pub use updates::{LoggedUpdates, updates_from_bytes, updates_to_bytes};
 use weir_policy::access::Tenant;
 use weir_policy::epochs::EpochHistory;
-use weir_policy::idempotency::IdempotencyTable;
+use weir_policy::idempotency::{AppliedUpdate, Content, IdempotencyTable};
 use weir_policy::ids::{SessionId, SystemVersion, UpdateSource};
 use weir_policy::reports::{CostReport, Reports};
 use weir_policy::stored_bytes::{checkpoint_bytes, network_bytes};
@@ -135,8 +136,18 @@ pub struct UpdateRecord {
     /// The agent's report from which `delta` was derived, if any.
     pub report: Option<Box<CostReport>>,
     pub source: Option<UpdateSource>,
+    /// The digest of the update as it was sent, if `delta` lacks values of it that were superseded.
+    pub sent_digest: Option<u64>,
     /// The system version that the update produced.
     pub version: SystemVersion,
+}
+
+impl UpdateRecord {
+    /// Returns what recognizes a retry of the update. O(edits).
+    pub fn applied(&self) -> AppliedUpdate {
+        let content_digest = self.sent_digest.unwrap_or_else(|| self.delta.digest());
+        AppliedUpdate { version: self.version, content_digest }
+    }
 }
 
 /// Why a binary record from the store could not be decoded: it is missing, truncated or corrupted,

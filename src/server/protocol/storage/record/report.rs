@@ -53,6 +53,28 @@ enum StoredAuthor {
     Session,
 }
 
+/// The silence of an agent. It is not a [`StoredReport`], so that an earlier version can ignore it.
+#[derive(Serialize, Deserialize)]
+pub(super) struct StoredSilence<'a> {
+    agent: &'a str,
+    last_heard: i64,
+    received_at: i64,
+}
+
+impl<'a> StoredSilence<'a> {
+    /// Returns `None` unless `report` is a silence.
+    pub(super) fn new(report: &'a CostReport) -> Option<Self> {
+        let Action::Silence { last_heard } = report.action else { return None };
+        Some(Self { agent: &report.agent, last_heard, received_at: report.received_at })
+    }
+
+    pub(super) fn decode(self) -> CostReport {
+        let Self { agent, last_heard, received_at } = self;
+        let report = CostReport::for_action(agent.to_owned(), Action::Silence { last_heard });
+        CostReport { received_at, author: Author::Session, ..report }
+    }
+}
+
 impl<'a> StoredReport<'a> {
     pub(super) fn new(report: &'a CostReport) -> Self {
         let &CostReport {
@@ -111,6 +133,7 @@ impl StoredAction {
             Action::Join => Self::Join,
             Action::Remove => Self::Remove,
             Action::Expire { last_heard } => Self::Expire { last_heard },
+            Action::Silence { .. } => unreachable!("a silence has a stored form of its own"),
         }
     }
 

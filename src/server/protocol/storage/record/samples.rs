@@ -18,7 +18,7 @@ use weir_policy::ids::{
 use weir_policy::publish_interval::UpdateEvery;
 use weir_policy::reports::membership::{AgentState, Member};
 use weir_policy::reports::{
-    Action, AgentSlot, Author, CostReport, LatestReport, Reports, StoredValue,
+    Action, AgentSlot, Author, CostReport, LatestReport, Reports, StoredValue, Votes,
 };
 use weir_solver::advanced::PartialXLimit;
 use weir_solver::{
@@ -153,6 +153,7 @@ fn reports() -> Reports {
         confidence: 0.5,
         network_latency: Some(1.25),
         time_to_live: Some(Duration::from_millis(2_500)),
+        ..Member::new(AgentState::Active, 0)
     };
     let members = [
         ("north", north),
@@ -166,16 +167,17 @@ fn reports() -> Reports {
         ("south".to_owned(), AgentSlot { index: 0, key: None, values: 1 }),
     ];
     let rows = [
-        (0, vec![StoredValue(300, 4.0, 0.5), StoredValue(0, 5.0, 1.0)]),
-        (2, vec![StoredValue(300, -1.0, 0.25)]),
+        (0, vec![StoredValue::new(300, 4.0, 0.5), StoredValue::new(0, 5.0, 1.0)]),
+        (2, vec![StoredValue::new(300, -1.0, 0.25)]),
     ];
-    let latest = LatestReport { sent_at: -8, digest: [200; 32], version: SystemVersion(6) };
-    Reports {
-        rows: rows.into(),
-        slots: slots.into(),
-        latest: [("north".to_owned(), latest)].into(),
-        members: members.map(|(name, member)| (name.to_owned(), member)).into_iter().collect(),
-    }
+    let latest =
+        LatestReport { sent_at: -8, digest: [200; 32], version: SystemVersion(6), floor: -8 };
+    Reports::from_parts(
+        rows.map(|(row, values)| (row, Votes { values, decision: None })).into(),
+        slots.into(),
+        [("north".to_owned(), latest)].into(),
+        members.map(|(name, member)| (name.to_owned(), member)).into_iter().collect(),
+    )
 }
 
 /// Returns an update with every kind of edit.
@@ -210,6 +212,7 @@ pub(super) fn source() -> UpdateSource {
 
 pub(super) fn updates() -> Vec<UpdateRecord> {
     let record = |update, source, report: Option<CostReport>| UpdateRecord {
+        sent_digest: None,
         delta: Arc::new(update),
         translated: None,
         report: report.map(Box::new),

@@ -6,6 +6,7 @@ use proptest::prelude::*;
 use serde::Serialize;
 use weir_policy::idempotency::Content;
 use weir_policy::ids::{FeedName, FeedPosition, FrameSequence, PublicKey};
+use weir_policy::reports::{Action, Author, VotingRules};
 use weir_policy::roster::Roster;
 use weir_solver::advanced::{EntryError, LinearSystem};
 use weir_solver::{Change, Matrix};
@@ -131,6 +132,36 @@ fn rounding_errors_round_trip() {
     let error = |lost, initial| EntryError { lost, initial };
     session.checkpoint.rounding =
         RoundingErrors::from_iter([((0, 2), error(-1e-17, 3e-16)), ((2, 0), error(0.0, 1e-3))]);
+    assert_eq!(SessionRecord::from_bytes(session_id(), &session.to_bytes()), Ok(session));
+}
+
+#[test]
+fn votes_and_silences_round_trip() {
+    let mut session = samples::session();
+    let reports = &mut session.checkpoint.reports;
+    let mut log = vec![];
+    for (second, agent) in (1..).zip(["east", "west", "east", "west"]) {
+        let empty = CostReport::for_action(agent.to_owned(), Action::Report);
+        let costs = vec![(1, second as f64)];
+        log.push(CostReport { costs, sent_at: Some(second), received_at: second << 20, ..empty });
+    }
+    for agent in ["east", "west"] {
+        let silence = CostReport::for_action(agent.to_owned(), Action::Silence { last_heard: 4 });
+        log.push(CostReport { author: Author::Session, received_at: 1 << 30, ..silence });
+    }
+    for report in &log {
+        let (_, votes) = reports.merge(report, VotingRules::default());
+        reports.record(report, votes, SystemVersion(0));
+    }
+    assert_eq!((reports.doubtful_count(), reports.members.silent()), (1, 2));
+
+    let updates = Vec::from_iter(log.into_iter().map(|report| UpdateRecord {
+        report: Some(Box::new(report)),
+        sent_digest: Some(7),
+        ..samples::updates().remove(0)
+    }));
+    let logged = updates_from_bytes(session_id(), &updates_to_bytes(session_id(), &updates, &[]));
+    assert_eq!(logged.unwrap().updates, updates);
     assert_eq!(SessionRecord::from_bytes(session_id(), &session.to_bytes()), Ok(session));
 }
 

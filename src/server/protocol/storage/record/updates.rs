@@ -12,7 +12,7 @@ use super::edits::{StoredAssignments, StoredEdits};
 use super::envelope::{Header, KIND_UPDATES, decode_record, encode_record, has_earlier_format};
 use super::feeds::StoredCursor;
 use super::network_edits::StoredNetworkEdits;
-use super::report::StoredReport;
+use super::report::{StoredReport, StoredSilence};
 use super::{RecordError, UpdateRecord, earlier};
 use crate::feeds::FeedCursor;
 
@@ -49,6 +49,10 @@ pub(super) struct StoredUpdate<'a> {
     network: Option<Box<StoredNetworkEdits<'a>>>,
     #[serde(skip_serializing_if = "Option::is_none")]
     report: Option<Box<StoredReport<'a>>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    silence: Option<Box<StoredSilence<'a>>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    sent_digest: Option<u64>,
 }
 
 /// It has either a `sequence` or an `id`.
@@ -107,14 +111,19 @@ impl<'a> StoredUpdate<'a> {
             assignments: assignments.as_deref().map(StoredAssignments::new).map(Box::new),
             network: update.network_edits().map(StoredNetworkEdits::new).map(Box::new),
             report: None,
+            silence: None,
+            sent_digest: None,
         }
     }
 
     fn from_record(record: &'a UpdateRecord) -> Self {
-        let UpdateRecord { delta, translated: _, report, source, version } = record;
+        let UpdateRecord { delta, translated: _, report, source, sent_digest, version } = record;
         let mut stored = Self::new(delta, source.as_ref());
         stored.version = version.0;
-        stored.report = report.as_deref().map(StoredReport::new).map(Box::new);
+        stored.sent_digest = *sent_digest;
+        stored.silence = report.as_deref().and_then(StoredSilence::new).map(Box::new);
+        let report = report.as_deref().filter(|_| stored.silence.is_none());
+        stored.report = report.map(StoredReport::new).map(Box::new);
         stored
     }
 
@@ -127,10 +136,13 @@ impl<'a> StoredUpdate<'a> {
             network: network.map(Cow::Owned),
             assignments: assignments.map(Cow::Owned),
         };
+        let report = self.report.map(|report| report.decode()).transpose()?;
+        let silence = self.silence.map(|silence| silence.decode());
         Ok(UpdateRecord {
             delta: Arc::new(parts.into()),
             translated: None,
-            report: self.report.map(|report| report.decode().map(Box::new)).transpose()?,
+            report: report.or(silence).map(Box::new),
+            sent_digest: self.sent_digest,
             source: self.source.map(StoredSource::decode).transpose()?,
             version: SystemVersion(self.version),
         })

@@ -22,6 +22,9 @@ pub struct ConvergenceSignal {
     /// system than its publishers intended. It remains until the system is replaced.
     #[serde(default, skip_serializing_if = "is_default")]
     pub missed_feed_updates: bool,
+    /// Number of reported entries of `b` that are stale or lack a quorum. Present if there are any.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub doubtful_inputs: usize,
     /// In a live session, the system version that `x` solves, and to which `criteria` and
     /// `current_state` refer. It may be earlier than `system_version`. A version that is superseded
     /// before it is solved or put to a vote gets no signal.

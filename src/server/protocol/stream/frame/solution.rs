@@ -28,6 +28,9 @@ pub struct Solution {
     /// system than its publishers intended. It remains until the system is replaced.
     #[serde(default, skip_serializing_if = "is_default")]
     pub missed_feed_updates: bool,
+    /// Number of reported entries of `b` that are stale or lack a quorum. Present if there are any.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub doubtful_inputs: usize,
     /// Number of unknowns of the system.
     pub unknowns: u32,
     /// The indices of the entries in `x`, if the subscriber follows a list of entries.

@@ -7,8 +7,9 @@ use serde::Deserialize;
 use serde_bytes::ByteArray;
 use weir_policy::ids::{PublicKey, SystemVersion};
 use weir_policy::reports::membership::{AgentState, Member, Membership};
+use weir_policy::reports::rhythm::Rhythm;
 use weir_policy::reports::{
-    Action, AgentSlot, Author, CostReport, LatestReport, Reports, StoredValue,
+    Action, AgentSlot, Author, CostReport, LatestReport, Reports, StoredValue, Votes,
 };
 
 /// All that format 12 has of the agents.
@@ -120,17 +121,22 @@ impl OldValues {
     }
 
     fn with_members(self, members: Membership) -> Reports {
-        let value = |(slot, value, confidence)| StoredValue(slot, value, confidence);
+        let value = |(slot, value, confidence)| StoredValue::new(slot, value, confidence);
         let rows = self.rows.into_iter();
-        let rows = rows.map(|(row, values)| (row, values.into_iter().map(value).collect()));
+        let rows = rows.map(|(row, values)| {
+            (row, Votes { values: values.into_iter().map(value).collect(), decision: None })
+        });
         let slots = self.slots.into_iter().map(|(name, OldSlot { index, key, values })| {
             (name, AgentSlot { index, key: key.map(PublicKey), values })
         });
         let latest = self.latest.into_iter().map(|(name, latest)| {
             let OldLatestReport { sent_at, digest, version } = latest;
-            (name, LatestReport { sent_at, digest, version: SystemVersion(version) })
+            (
+                name,
+                LatestReport { sent_at, digest, version: SystemVersion(version), floor: sent_at },
+            )
         });
-        Reports { rows: rows.collect(), slots: slots.collect(), latest: latest.collect(), members }
+        Reports::from_parts(rows.collect(), slots.collect(), latest.collect(), members)
     }
 }
 
@@ -156,6 +162,8 @@ impl From<OldMember> for Member {
             confidence: old.confidence,
             network_latency: old.network_latency,
             time_to_live: old.time_to_live,
+            rhythm: Rhythm::default(),
+            silent_since: None,
         }
     }
 }

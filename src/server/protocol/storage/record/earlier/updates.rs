@@ -109,6 +109,7 @@ impl<Report: Into<CostReport>> From<OldUpdate<Report>> for UpdateRecord {
             translated: None,
             report: old.report.map(|report| Box::new(report.into())),
             source: old.source.map(UpdateSource::from),
+            sent_digest: None,
             version: SystemVersion(old.version),
         }
     }

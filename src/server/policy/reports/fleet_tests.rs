@@ -1,0 +1,224 @@
+//! Fleets of agents over time: outages, new names, late reports and wrong clocks.
+
+use std::time::Duration;
+
+use rand::seq::SliceRandom;
+use rand::{RngExt, SeedableRng};
+use rand_chacha::ChaCha8Rng;
+use weir_solver::Change;
+
+use super::membership::Interruptions;
+use super::*;
+
+const SECOND: i64 = 1_000_000;
+const MAX_MEMBERS: usize = 64;
+
+/// Does with reports what a session does.
+#[derive(Default)]
+struct Session {
+    reports: Reports,
+    rules: VotingRules,
+    b: [f64; 4],
+    now: i64,
+}
+
+impl Session {
+    fn new(aggregation: CostAggregation, time_to_live: Option<u64>) -> Self {
+        let rules =
+            VotingRules { aggregation, time_to_live: time_to_live.map(Duration::from_secs) };
+        Self { rules, now: 10_000 * SECOND, ..Self::default() }
+    }
+
+    fn apply(&mut self, report: CostReport) -> Result<(), ReportError> {
+        let mut report = CostReport { received_at: self.now, ..report };
+        if self.reports.check(&mut report, self.b.len(), MAX_MEMBERS)?.is_some() {
+            return Ok(());
+        }
+        let (update, votes) = self.reports.merge(&report, self.rules);
+        for edit in update.b().iter() {
+            let Change::Set(value) = edit.change else { unreachable!() };
+            self.b[edit.position.row] = value;
+        }
+        self.reports.record(&report, votes, SystemVersion(0));
+        assert!(self.reports.is_valid(self.b.len(), 64));
+        Ok(())
+    }
+
+    fn report(&mut self, agent: impl ToString, value: f64) {
+        self.apply(report(agent, vec![(0, value)])).unwrap();
+    }
+
+    fn wait(&mut self, seconds: i64) {
+        for _ in 0..seconds {
+            self.now += SECOND;
+            let interruptions = Interruptions::starting_at(0);
+            let members = &self.reports.members;
+            let lapses = members.lapses(self.rules.time_to_live, 48, &interruptions, self.now);
+            for lapse in Vec::from_iter(lapses) {
+                self.apply(lapse).unwrap();
+            }
+        }
+    }
+
+    /// Lets the `agents` report `value` once per second.
+    fn run(&mut self, agents: &[&str], value: f64, seconds: i64) {
+        for _ in 0..seconds {
+            agents.iter().for_each(|agent| self.report(agent, value));
+            self.wait(1);
+        }
+    }
+
+    fn state(&self) -> (f64, usize) {
+        (self.b[0], self.reports.doubtful_count())
+    }
+}
+
+fn report(agent: impl ToString, costs: Vec<(u32, f64)>) -> CostReport {
+    let empty = CostReport::for_action(agent.to_string(), Action::Report);
+    CostReport { costs, author: Author::Unsigned, ..empty }
+}
+
+#[test]
+fn minority_never_moves_an_entry_outside_the_honest_values() {
+    let mut rng = ChaCha8Rng::seed_from_u64(1);
+    for trial in 0..200 {
+        let fleet = rng.random_range(3..10);
+        let (aggregation, faulty) = match trial % 2 {
+            0 => (CostAggregation::Median, (fleet - 1) / 2),
+            _ => (CostAggregation::TrimmedMean, fleet / 3),
+        };
+        let mut session = Session::new(aggregation, rng.random_bool(0.5).then_some(5));
+        (0..fleet).for_each(|agent| session.report(agent, 100.0));
+
+        for _ in 0..12 {
+            let present = Vec::from_iter((0..fleet).filter(|_| rng.random_bool(0.5)));
+            for _ in 0..rng.random_range(1..30) {
+                for &agent in &present {
+                    let lie = if rng.random() { 1e6 } else { -1e6 };
+                    let honest = rng.random_range(90.0..110.0);
+                    session.report(agent, if agent < faulty { lie } else { honest });
+                    assert!((90.0..=110.0).contains(&session.b[0]), "trial {trial}");
+                }
+                session.wait(1);
+                assert!((90.0..=110.0).contains(&session.b[0]), "trial {trial}");
+            }
+        }
+    }
+}
+
+#[test]
+fn entry_follows_a_quorum_and_is_doubtful_without_one() {
+    let mut session = Session::new(CostAggregation::Median, None);
+    session.run(&["a", "b", "c", "d", "e"], 100.0, 5);
+
+    session.run(&["a", "b"], 400.0, 15);
+    assert_eq!((session.state(), session.reports.members.silent()), ((100.0, 1), 3));
+
+    session.run(&["a", "b", "c"], 400.0, 1);
+    assert_eq!(session.state(), (400.0, 0));
+
+    session.wait(100);
+    assert_eq!(session.state(), (400.0, 1));
+}
+
+#[test]
+fn unconfirmed_move_is_doubtful_until_the_fleet_has_shrunk() {
+    let mut session = Session::new(CostAggregation::Median, None);
+    session.run(&["a", "b", "c", "d", "e"], 100.0, 5);
+    let mut disagree = |seconds| {
+        for _ in 0..seconds {
+            session.report("c", 1e6);
+            session.run(&["a", "b"], 50.0, 1);
+        }
+        session.state()
+    };
+
+    assert_eq!(disagree(60), (100.0, 1));
+    assert_eq!(disagree(600), (50.0, 0));
+}
+
+#[test]
+fn fleet_that_changes_its_names_does_not_freeze() {
+    for time_to_live in [None, Some(5)] {
+        for lifetime in [4, 7, 30] {
+            let mut session = Session::new(CostAggregation::Median, time_to_live);
+            for generation in 0..40 {
+                let names = ["a", "b", "c"].map(|name| format!("{name}-{generation}"));
+                session.run(&names.each_ref().map(String::as_str), 100.0, lifetime);
+            }
+            session.run(&["a", "b", "c"], 400.0, 20);
+            assert_eq!(session.state(), (400.0, 0), "{time_to_live:?}, {lifetime}");
+        }
+    }
+}
+
+#[test]
+fn leaving_and_joining_does_not_lower_the_quorum() {
+    let mut session = Session::new(CostAggregation::Median, Some(5));
+    session.run(&["a", "b", "c", "d", "liar"], 100.0, 2);
+    session.wait(10);
+
+    for _ in 0..10 {
+        session.report("liar", 1e6);
+        session.apply(CostReport { withdraws: true, ..report("liar", vec![]) }).unwrap();
+    }
+
+    assert_eq!(session.state(), (100.0, 1));
+}
+
+#[test]
+fn silence_withdraws_no_part_of_a_sum() {
+    let mut session = Session::new(CostAggregation::Sum, None);
+    session.run(&["van", "truck"], 10.0, 5);
+
+    session.run(&["van"], 5.0, 15);
+
+    assert_eq!(session.state(), (15.0, 1));
+}
+
+#[test]
+fn shuffled_and_repeated_reports_leave_the_newest_value_of_each_entry() {
+    let mut rng = ChaCha8Rng::seed_from_u64(1);
+    for _ in 0..200 {
+        let mut session = Session::new(CostAggregation::Median, None);
+        let clock = session.now + rng.random_range(-3_600..=60) * SECOND;
+        let mut newest = [0.0; 4];
+        let mut messages = vec![];
+        for step in 1..=12 {
+            let rows = (0..4).filter(|_| rng.random_bool(0.3));
+            let costs = Vec::from_iter(rows.map(|row| (row, f64::from(step))));
+            costs.iter().for_each(|&(row, value)| newest[row as usize] = value);
+            let sent_at = Some(clock + i64::from(step) * 1_000);
+            let message = CostReport { sent_at, ..report("gateway", costs) };
+            messages.extend(vec![message; rng.random_range(1..3)]);
+        }
+
+        messages.shuffle(&mut rng);
+        for message in messages {
+            assert!(matches!(session.apply(message), Ok(()) | Err(ReportError::Outdated { .. })));
+        }
+
+        assert_eq!(session.b, newest);
+    }
+}
+
+#[test]
+fn late_report_does_not_restore_what_its_agent_has_withdrawn() {
+    let mut session = Session::new(CostAggregation::Sum, None);
+    let at = |sent_at, report| CostReport { sent_at: Some(sent_at), ..report };
+    session.apply(at(2, CostReport { withdraws: true, ..report("car", vec![(1, 11.0)]) })).unwrap();
+
+    assert!(session.apply(at(1, report("car", vec![(0, 11.0)]))).is_err());
+    assert_eq!(session.b[..2], [0.0, 11.0]);
+}
+
+#[test]
+fn corrected_clock_locks_nobody_out() {
+    let mut session = Session::new(CostAggregation::Median, None);
+    for (value, offset) in [(1.0, 60), (2.0, 0), (3.0, 0)] {
+        let sent_at = Some(session.now + offset * SECOND);
+        session.apply(CostReport { sent_at, ..report("meter", vec![(0, value)]) }).unwrap();
+        assert_eq!(session.b[0], value);
+        session.wait(1);
+    }
+}

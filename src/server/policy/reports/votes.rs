@@ -1,0 +1,254 @@
+//! [`Votes`]: the values that agents report for one entry of `b`, and the quorum that protects it.
+//!
+//! A median masks a minority of the values that it is given. After an outage, however, a faulty agent
+//! may be the only one that reports. An entry therefore remembers the size of its *fleet*, and with a
+//! median or a trimmed mean these rules hold:
+//!
+//! 1. The entry keeps its value unless half of the fleet is active.
+//! 2. It moves only as far as more agents confirm than may be faulty. Of five agents, three may be
+//!    active, and two of those faulty, so the median of the three is not enough.
+//!
+//! The fleet counts agents that were alive at the same time, and not names. An agent that restarts under
+//! a new name would otherwise raise the quorum until the entry froze.
+
+use std::time::Duration;
+
+use crate::cost_merge::{AgentValue, CostAggregation};
+
+/// How long a quorum must report without the rest of its fleet before the fleet shrinks to it.
+const FLEET_MEMORY: Duration = Duration::from_secs(600);
+
+/// An entry that differs by more than this fraction from the aggregate of its active agents is doubtful.
+const MAX_HELD_DEVIATION: f64 = 0.05;
+
+/// One agent's value for one entry of `b`. Times are in microseconds since the Unix epoch.
+#[derive(Debug, Clone, Copy, PartialEq)]
+pub struct StoredValue {
+    /// The index of the agent's slot.
+    pub slot: u16,
+    pub value: f64,
+    pub confidence: f64,
+    /// The agent's latest timestamp for this entry, or [`Self::NEVER`].
+    pub sent_at: i64,
+    /// By the server's clock, or [`Self::NEVER`] if that is unknown.
+    pub received_at: i64,
+    /// Whether the agent has reported this entry more than once.
+    pub is_repeated: bool,
+    pub is_silent: bool,
+}
+
+impl StoredValue {
+    /// Precedes every time.
+    pub const NEVER: i64 = i64::MIN;
+
+    /// Creates a value without times.
+    pub fn new(slot: u16, value: f64, confidence: f64) -> Self {
+        Self {
+            slot,
+            value,
+            confidence,
+            sent_at: Self::NEVER,
+            received_at: Self::NEVER,
+            is_repeated: false,
+            is_silent: false,
+        }
+    }
+
+    fn agent_value(&self) -> AgentValue {
+        AgentValue { value: self.value, confidence: self.confidence }
+    }
+}
+
+/// What an entry remembers of its last vote.
+#[derive(Debug, Clone, Copy, PartialEq)]
+pub struct Decision {
+    /// The value of the entry.
+    pub value: f64,
+    /// The number of agents that the entry last had.
+    pub fleet: u16,
+    /// Since when a quorum has been reporting without the rest of the fleet.
+    pub reduced_since: Option<i64>,
+    /// Whether the value is stale, or lacks a quorum.
+    pub is_doubtful: bool,
+}
+
+/// The state of a reported entry. It outlasts the expiry of all of its agents.
+#[derive(Debug, Clone, Default, PartialEq)]
+pub struct Votes {
+    /// In arrival order.
+    pub values: Vec<StoredValue>,
+    /// `None` before the first vote, and in a session that was stored without one.
+    pub decision: Option<Decision>,
+}
+
+impl Votes {
+    pub(super) fn of(&self, slot: u16) -> Option<&StoredValue> {
+        self.values.iter().find(|stored| stored.slot == slot)
+    }
+
+    pub(super) fn is_doubtful(&self) -> bool {
+        self.decision.is_some_and(|decision| decision.is_doubtful)
+    }
+
+    /// Aggregates the values that count. Silence withdraws no part of a sum.
+    pub(super) fn aggregate(&self, aggregation: CostAggregation) -> Option<f64> {
+        let counts =
+            |stored: &&StoredValue| !stored.is_silent || aggregation == CostAggregation::Sum;
+        aggregation.merge(self.values.iter().filter(counts).map(StoredValue::agent_value).collect())
+    }
+
+    fn active(&self) -> impl Iterator<Item = &StoredValue> {
+        self.values.iter().filter(|stored| !stored.is_silent)
+    }
+}
+
+/// A copy of one entry's votes, to which a report is being applied.
+pub(super) struct Ballot {
+    votes: Votes,
+    decision: Decision,
+    aggregation: CostAggregation,
+}
+
+impl Ballot {
+    pub(super) fn new(votes: Votes, aggregation: CostAggregation) -> Self {
+        let decision = votes.decision.unwrap_or_else(|| Decision {
+            value: votes.aggregate(aggregation).unwrap_or_default(),
+            fleet: votes.values.len() as u16,
+            reduced_since: None,
+            is_doubtful: false,
+        });
+        Self { votes, decision, aggregation }
+    }
+
+    /// Replaces an agent's value, and counts the agents that are evidently alive beside it: those that
+    /// have reported since it last did, and those whose only report is at most `first_round` old.
+    pub(super) fn put(&mut self, mut new: StoredValue, first_round: Duration) {
+        let previous = self.take(new.slot);
+        new.is_repeated = previous.is_some();
+        if new.sent_at == StoredValue::NEVER {
+            new.sent_at = previous.map_or(StoredValue::NEVER, |previous| previous.sent_at);
+        }
+
+        let last_report = previous.unwrap_or(new).received_at;
+        let round_start = new.received_at.saturating_sub(first_round.as_micros() as i64);
+        let is_alive = |other: &&StoredValue| {
+            other.received_at >= last_report
+                || (!other.is_repeated && !other.is_silent && other.received_at >= round_start)
+        };
+        let alive = 1 + self.votes.values.iter().filter(is_alive).count();
+        self.decision.fleet = self.decision.fleet.max(alive as u16);
+
+        self.votes.values.reserve_exact(1);
+        self.votes.values.push(new);
+    }
+
+    /// Drops the value of an agent that remains part of the fleet, as after an expiry.
+    pub(super) fn take(&mut self, slot: u16) -> Option<StoredValue> {
+        let place = self.votes.values.iter().position(|stored| stored.slot == slot)?;
+        Some(self.votes.values.remove(place))
+    }
+
+    /// Drops the value of an agent that has withdrawn it. Only a complete fleet shrinks, or a faulty
+    /// agent could lower the quorum during an outage by leaving and joining.
+    pub(super) fn withdraw(&mut self, slot: u16) {
+        let fleet = usize::from(self.decision.fleet);
+        let is_complete = self.votes.active().count() >= fleet;
+        self.take(slot);
+        if is_complete || self.tolerated().is_none() {
+            self.decision.fleet = fleet.min(self.votes.values.len()) as u16;
+        }
+    }
+
+    /// Drops the value of an agent that an administrator has removed.
+    pub(super) fn dismiss(&mut self, slot: u16) {
+        if self.votes.values.len() <= usize::from(self.decision.fleet) {
+            self.decision.fleet -= 1;
+        }
+        self.take(slot);
+    }
+
+    pub(super) fn set_silent(&mut self, slot: u16, is_silent: bool) {
+        for stored in self.votes.values.iter_mut().filter(|stored| stored.slot == slot) {
+            stored.is_silent = is_silent;
+        }
+    }
+
+    /// Returns how many agents of the fleet may be faulty, or `None` if the rule masks none.
+    fn tolerated(&self) -> Option<usize> {
+        let fleet = usize::from(self.decision.fleet);
+        match self.aggregation {
+            CostAggregation::Median => Some(fleet.saturating_sub(1) / 2),
+            CostAggregation::TrimmedMean => Some(fleet / 3),
+            CostAggregation::WeightedAverage | CostAggregation::Sum | CostAggregation::Last => None,
+        }
+    }
+
+    fn has_quorum(&self) -> bool {
+        self.tolerated().is_none()
+            || 2 * self.votes.active().count() >= usize::from(self.decision.fleet)
+    }
+
+    /// Votes at the time `now`. Returns the new value of the entry, or `None` if it keeps its own.
+    pub(super) fn vote(&mut self, now: i64) -> Option<f64> {
+        self.shrink_fleet(now);
+        let aggregate = self.votes.aggregate(self.aggregation).filter(|_| self.has_quorum())?;
+        self.decision.value = match self.tolerated() {
+            Some(faulty) => self.confirmed(aggregate, faulty),
+            None => aggregate,
+        };
+        Some(self.decision.value)
+    }
+
+    /// Returns the value that is closest to `aggregate` among those to which more than `faulty` agents
+    /// move the entry. There must be a quorum.
+    fn confirmed(&self, aggregate: f64, faulty: usize) -> f64 {
+        let mut values = Vec::from_iter(self.votes.active().map(|stored| stored.value));
+        values.sort_by(f64::total_cmp);
+        let current = self.decision.value;
+        let lowest = current.min(values[faulty]);
+        let highest = current.max(values[values.len() - 1 - faulty]);
+        aggregate.clamp(lowest, highest)
+    }
+
+    fn shrink_fleet(&mut self, now: i64) {
+        let active = self.votes.active().count() as u16;
+        if active >= self.decision.fleet || !self.has_quorum() {
+            self.decision.reduced_since = None;
+            return;
+        }
+        let since = *self.decision.reduced_since.get_or_insert(now);
+        if now.saturating_sub(since) >= FLEET_MEMORY.as_micros() as i64 {
+            self.decision.fleet = active;
+            self.decision.reduced_since = None;
+        }
+    }
+
+    /// Returns the new votes, or `None` if all agents have left the entry.
+    pub(super) fn finish(mut self) -> Option<Votes> {
+        let is_sum = self.aggregation == CostAggregation::Sum;
+        if self.votes.values.is_empty() && (is_sum || self.decision.fleet == 0) {
+            return None;
+        }
+
+        let active = self.votes.active().count();
+        let is_stale = active == 0 || (is_sum && active < self.votes.values.len());
+        self.decision.is_doubtful = is_stale || !self.has_quorum() || self.is_held();
+        if active == 0 || !self.has_quorum() {
+            self.decision.reduced_since = None;
+        }
+        self.votes.values.shrink_to_fit();
+        Some(Votes { decision: Some(self.decision), ..self.votes })
+    }
+
+    /// Returns whether an incomplete fleet has an aggregate that too few of its agents confirm.
+    fn is_held(&self) -> bool {
+        let is_reduced = self.votes.active().count() < usize::from(self.decision.fleet);
+        if !is_reduced || self.tolerated().is_none() {
+            return false;
+        }
+        let value = self.decision.value;
+        self.votes.aggregate(self.aggregation).is_some_and(|aggregate| {
+            (aggregate - value).abs() > MAX_HELD_DEVIATION * aggregate.abs().max(value.abs())
+        })
+    }
+}
