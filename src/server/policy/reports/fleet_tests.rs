@@ -63,7 +63,9 @@ impl Session {
     /// Lets the `agents` report `value` once per second.
     fn run(&mut self, agents: &[&str], value: f64, seconds: i64) {
         for _ in 0..seconds {
-            agents.iter().for_each(|agent| self.report(agent, value));
+            for agent in agents {
+                self.report(agent, value);
+            }
             self.wait(1);
         }
     }
@@ -187,7 +189,9 @@ fn shuffled_and_repeated_reports_leave_the_newest_value_of_each_entry() {
         for step in 1..=12 {
             let rows = (0..4).filter(|_| rng.random_bool(0.3));
             let costs = Vec::from_iter(rows.map(|row| (row, f64::from(step))));
-            costs.iter().for_each(|&(row, value)| newest[row as usize] = value);
+            for &(row, value) in &costs {
+                newest[row as usize] = value;
+            }
             let sent_at = Some(clock + i64::from(step) * 1_000);
             let message = CostReport { sent_at, ..report("gateway", costs) };
             messages.extend(vec![message; rng.random_range(1..3)]);
