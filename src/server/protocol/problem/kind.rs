@@ -131,9 +131,9 @@ problem_kinds! {
          or `update_id`. This update was not applied. Resend it with a new `sequence` or \
          `update_id`.";
     UpdateTooOld, "update-too-old", 409, Rejected, "Update too old":
-        "A session detects duplicates by tracking each sender's recent updates. This update's \
-         `sequence` or `timestamp` is older than that window, so it was not applied. If it has \
-         never been accepted, resend it with a later value.";
+        "The update was not applied, because its sender has sent newer values, or because its \
+         `sequence` or `timestamp` is older than the window in which a session detects duplicates. \
+         If it has never been accepted and its values are current, resend it with a later one.";
     UpdateLost, "update-lost", 409, UpdateLost, "Update lost":
         "The version in `at_least` was acknowledged but not yet durable when the session was \
          restored after a crash or failover. The request had no effect. Resend the lost updates in \
