@@ -157,12 +157,12 @@ fn fleet_that_changes_its_names_does_not_freeze() {
 #[test]
 fn leaving_and_joining_does_not_lower_the_quorum() {
     let mut session = Session::new(CostAggregation::Median, Some(5));
-    session.run(&["a", "b", "c", "d", "liar"], 100.0, 2);
+    session.run(&["a", "b", "c", "d", "faulty"], 100.0, 2);
     session.wait(10);
 
     for _ in 0..10 {
-        session.report("liar", 1e6);
-        session.apply(CostReport { withdraws: true, ..report("liar", vec![]) }).unwrap();
+        session.report("faulty", 1e6);
+        session.apply(CostReport { withdraws: true, ..report("faulty", vec![]) }).unwrap();
     }
 
     assert_eq!(session.state(), (100.0, 1));
@@ -217,7 +217,7 @@ fn late_report_does_not_restore_what_its_agent_has_withdrawn() {
 }
 
 #[test]
-fn corrected_clock_locks_nobody_out() {
+fn report_is_accepted_after_a_fast_clock_is_corrected() {
     let mut session = Session::new(CostAggregation::Median, None);
     for (value, offset) in [(1.0, 60), (2.0, 0), (3.0, 0)] {
         let sent_at = Some(session.now + offset * SECOND);

@@ -37,7 +37,7 @@ impl Reports {
 
         let mut rows = BTreeMap::from_iter(self.other_rows(report, rules).map(|row| (row, None)));
         rows.extend(report.costs.iter().map(|&(row, value)| (row as usize, Some(value))));
-        let witnesses = self.witnesses(report, rules);
+        let punctual_slots = self.punctual_slots(report, rules);
 
         let mut update = Update::default();
         let mut new_votes = Vec::with_capacity(rows.len());
@@ -58,9 +58,9 @@ impl Reports {
                 (None, Action::Report | Action::Join) => ballot.set_silent(slot, false),
             }
 
-            let may_vote = witnesses
+            let may_vote = punctual_slots
                 .as_ref()
-                .is_none_or(|witnesses| self.agents_of(row).any(|slot| witnesses.contains(&slot)));
+                .is_none_or(|punctual| self.agents_of(row).any(|slot| punctual.contains(&slot)));
             if may_vote && let Some(value) = ballot.vote(now) {
                 update.edit_b(row, Change::Set(value), None);
             }
@@ -91,7 +91,7 @@ impl Reports {
     /// Agents that fail together lapse one by one, and the last would decide their entries alone. An
     /// entry therefore stays as it is if all of its other agents are overdue. Each of them either lapses
     /// too, or returns, which aggregates all of its entries. In a sum, no agent decides for the others.
-    fn witnesses(&self, report: &CostReport, rules: VotingRules) -> Option<BTreeSet<u16>> {
+    fn punctual_slots(&self, report: &CostReport, rules: VotingRules) -> Option<BTreeSet<u16>> {
         let is_lapse = matches!(report.action, Action::Expire { .. } | Action::Silence { .. });
         if !is_lapse || rules.aggregation == CostAggregation::Sum {
             return None;

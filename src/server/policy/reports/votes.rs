@@ -19,7 +19,7 @@ use crate::cost_merge::{AgentValue, CostAggregation};
 const FLEET_MEMORY: Duration = Duration::from_secs(600);
 
 /// An entry that differs by more than this fraction from the aggregate of its active agents is doubtful.
-const MAX_HELD_DEVIATION: f64 = 0.05;
+const MAX_UNCONFIRMED_DEVIATION: f64 = 0.05;
 
 /// One agent's value for one entry of `b`. Times are in microseconds since the Unix epoch.
 #[derive(Debug, Clone, Copy, PartialEq)]
@@ -72,7 +72,7 @@ pub struct Decision {
     pub is_doubtful: bool,
 }
 
-/// The state of a reported entry. It outlasts the expiry of all of its agents.
+/// The state of a reported entry. It survives the expiry of all of its agents.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Votes {
     /// In arrival order.
@@ -232,7 +232,7 @@ impl Ballot {
 
         let active = self.votes.active().count();
         let is_stale = active == 0 || (is_sum && active < self.votes.values.len());
-        self.decision.is_doubtful = is_stale || !self.has_quorum() || self.is_held();
+        self.decision.is_doubtful = is_stale || !self.has_quorum() || self.is_unconfirmed();
         if active == 0 || !self.has_quorum() {
             self.decision.reduced_since = None;
         }
@@ -241,14 +241,14 @@ impl Ballot {
     }
 
     /// Returns whether an incomplete fleet has an aggregate that too few of its agents confirm.
-    fn is_held(&self) -> bool {
+    fn is_unconfirmed(&self) -> bool {
         let is_reduced = self.votes.active().count() < usize::from(self.decision.fleet);
         if !is_reduced || self.tolerated().is_none() {
             return false;
         }
         let value = self.decision.value;
         self.votes.aggregate(self.aggregation).is_some_and(|aggregate| {
-            (aggregate - value).abs() > MAX_HELD_DEVIATION * aggregate.abs().max(value.abs())
+            (aggregate - value).abs() > MAX_UNCONFIRMED_DEVIATION * aggregate.abs().max(value.abs())
         })
     }
 }

@@ -200,13 +200,13 @@ fn agent_without_a_time_to_live_falls_silent_by_its_rhythm() {
 }
 
 #[test]
-fn quorum_outlasts_an_expiry_a_crash_and_a_backup() {
+fn quorum_survives_an_expiry_a_crash_and_a_backup() {
     let dir = tempfile::tempdir().unwrap();
     let flags = ["--store", dir.path().to_str().unwrap()];
     let mut server = Process::start(&flags);
     let mut session = open_with(server.address, json!({"agent_time_to_live_ms": 500}));
     let mut changes = changes(&session);
-    let reports = ["a", "b", "c", "d", "liar"].map(|name| report(name, 1, 3.0));
+    let reports = ["a", "b", "c", "d", "faulty"].map(|name| report(name, 1, 3.0));
     session.send(&json!(reports));
     assert_eq!(changes.nth(9).unwrap()[1], "expired");
 
@@ -217,7 +217,7 @@ fn quorum_outlasts_an_expiry_a_crash_and_a_backup() {
     let server = TestServer::start();
     let id = import(server.address, "", &export).json()["session_id"].take();
     let session = Session { server: server.address, id };
-    session.assert_accepted(&report("liar", 2, 1e6));
+    session.assert_accepted(&report("faulty", 2, 1e6));
 
     session.assert_first_cost(3.0);
     assert_eq!(doubtful_inputs(&session)[0], 1);
