@@ -151,6 +151,7 @@ pub use sprs;
 pub use types::assignments::Assignments;
 pub use types::cancel::CancelToken;
 pub use types::error_bound::{Accuracy, BoundKind, ErrorBound};
+pub use types::input::Input;
 pub use types::network::{
     Edge, EdgeChange, Ground, Id, Limits, NetworkDefinition, NetworkEdits, NetworkError,
     NetworkField, Output,
@@ -160,5 +161,7 @@ pub use types::orientation::Orientation;
 pub use types::undetermined::{Freedom, Undetermined};
 pub use types::update::{Change, Update};
 pub use what_if::report::{CaseMethod, CaseResult, Report, ViolationCounts};
-pub use what_if::sensitivities::{BSensitivity, EdgeSensitivity, EntrySensitivity, Sensitivities};
+pub use what_if::sensitivities::{
+    BSensitivity, EdgeSensitivity, EntrySensitivity, InputSensitivity, Sensitivities,
+};
 pub use what_if::{CaseFlows, WhatIf};

@@ -1,8 +1,12 @@
 //! An update with the fields of the HTTP API, as the Python and JavaScript packages send it to a
 //! solver in their own process. They have validated it: the arrays of a field have equal lengths.
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 
+use crate::network::Network;
+use crate::types::input::Input;
 use crate::types::network::{Edge, EdgeChange, Ground, Id, Limits, Output};
 use crate::types::update::{Change, Update};
 
@@ -27,6 +31,29 @@ pub struct UpdateDocument {
     set_matrix: SparseMatrix,
     outputs: Option<Vec<OutputDocument>>,
     limits: Vec<LimitUpdate>,
+    remove_inputs: Vec<String>,
+    add_inputs: Vec<InputDocument>,
+    inputs: BTreeMap<String, f64>,
+}
+
+/// A named number on which the system depends, with its current value.
+#[derive(Debug, Serialize, Deserialize)]
+#[cfg_attr(feature = "schemars", derive(schemars::JsonSchema))]
+#[serde(deny_unknown_fields)]
+pub struct InputDocument {
+    name: String,
+    value: Option<f64>,
+    /// The coefficient for each entry of `b`, by its label or, without labels, its index.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    b: BTreeMap<String, f64>,
+    /// The coefficients for entries of `A`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    matrix: Option<SparseMatrix>,
+    /// The edges whose weights the value multiplies.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    edges: Vec<Id>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    min_reporters: Option<u16>,
 }
 
 /// Edges as columns of equal length.
@@ -75,7 +102,8 @@ struct BUpdate {
     new_value: f64,
 }
 
-#[derive(Debug, Default, Deserialize)]
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "schemars", derive(schemars::JsonSchema), schemars(inline))]
 struct SparseMatrix {
     rows: Vec<Id>,
     cols: Vec<Id>,
@@ -135,6 +163,16 @@ impl From<UpdateDocument> for Update {
         }
         for LimitUpdate { output, min, max } in document.limits {
             update.set_limits(output, Limits { min, max });
+        }
+
+        for name in document.remove_inputs {
+            update.remove_input(name);
+        }
+        for input in document.add_inputs {
+            update.add_input(input.into());
+        }
+        for (name, value) in document.inputs {
+            update.set_input(name, value);
         }
         update
     }
@@ -211,5 +249,40 @@ impl From<Output> for OutputDocument {
     fn from(Output { name, terms, offset, limits: Limits { min, max } }: Output) -> Self {
         let (indices, values) = terms.into_iter().unzip();
         Self { name, indices, values, offset, min, max }
+    }
+}
+
+impl From<InputDocument> for Input {
+    fn from(InputDocument { name, value, b, matrix, edges, min_reporters }: InputDocument) -> Self {
+        let b = b.into_iter().map(|(row, coefficient)| (row.into(), coefficient)).collect();
+        let SparseMatrix { rows, cols, values } = matrix.unwrap_or_default();
+        let positions = rows.into_iter().zip(cols);
+        let entries = positions.zip(values).map(|((row, col), value)| (row, col, value)).collect();
+        Self { name, value, b, entries, edges, min_reporters }
+    }
+}
+
+impl InputDocument {
+    /// Lists the inputs of `network` by name. They refer to nodes and edges by name too, if they can.
+    pub fn list(network: &Network) -> Vec<Self> {
+        let index = |id: Id| match id {
+            Id::Index(index) => index,
+            Id::Name(_) | Id::Pair(_) => unreachable!("a network's definition has only indices"),
+        };
+        let label = |id: Id| network.label(index(id));
+
+        let document = |Input { name, value, b, entries, edges, min_reporters }| {
+            let b = b.into_iter().map(|(row, coefficient)| (label(row).to_string(), coefficient));
+            let edges = edges.into_iter().map(|edge| network.output_name(index(edge)).into());
+            let mut matrix = SparseMatrix::default();
+            for (row, col, coefficient) in entries {
+                matrix.rows.push(label(row));
+                matrix.cols.push(label(col));
+                matrix.values.push(coefficient);
+            }
+            let matrix = (!matrix.values.is_empty()).then_some(matrix);
+            Self { name, value, b: b.collect(), matrix, edges: edges.collect(), min_reporters }
+        };
+        network.input_definitions().into_iter().map(document).collect()
     }
 }

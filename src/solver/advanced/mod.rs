@@ -23,7 +23,7 @@ mod state;
 pub use change_tracker::{ChangeTracker, ChangedEntries, DenseChange, PartialXLimit};
 pub use claim::Claim;
 #[cfg(feature = "serde")]
-pub use document::{EdgeColumns, OutputDocument, UpdateDocument};
+pub use document::{EdgeColumns, InputDocument, OutputDocument, UpdateDocument};
 pub use float_environment::{reset_float_environment, with_masked_traps};
 pub use solver_ext::SolverExt;
 pub use state::{SolverState, StepReport};
@@ -44,6 +44,7 @@ pub use crate::sparse::csr::{LinearSystem, MatrixArrays, Rows, SystemError, Syst
 pub use crate::sparse::parallel::with_thread_pool;
 pub use crate::types::correction::{AvailableCorrections, Correction, CorrectionReport};
 pub use crate::types::decimal::{ByteSize, Decimal};
+pub use crate::types::input::{InputEdits, OwnValue};
 pub use crate::types::memory_fault::{FaultTarget, MemoryFault};
 pub use crate::types::network::{Coordinate, OutputEdit, StructureEdits};
 pub use crate::types::options::OptionError;

@@ -30,10 +30,11 @@ impl Solver {
         Ok(solver)
     }
 
-    /// Attaches labels and outputs to the system, in place of any earlier ones.
+    /// Attaches labels, inputs and outputs to the system, in place of any earlier ones.
     ///
     /// # Errors
-    /// Fails if `network` has another number of unknowns, or edges that define another system.
+    /// Fails if `network` has another number of unknowns, or edges that define another system, or
+    /// inputs that the system does not [include](Network::include_inputs).
     pub fn set_network(&mut self, network: Network) -> Result<(), Error> {
         check_length(NetworkField::Labels, network.order(), self.order())?;
         if network.edges.as_ref().is_some_and(|edges| !edges.define(&self.matrix(), self.b())) {
@@ -44,13 +45,17 @@ impl Solver {
             network.check_vacant_b(self.b())?;
             network.check_vacant_entries(&self.matrix())?;
         }
+        network.check_included(|row, col| match col {
+            Some(col) => self.matrix_entry(row as usize, col as usize),
+            None => self.b()[row as usize],
+        })?;
         self.driver.set_assembled(network.has_edges());
         self.network = Some(network);
         self.inverse = None;
         Ok(())
     }
 
-    /// Returns the current labels, edges and outputs, if the system has any.
+    /// Returns the current labels, edges, inputs and outputs, if the system has any.
     pub fn network(&self) -> Option<&Network> {
         self.network.as_ref()
     }

@@ -5,7 +5,7 @@ use std::borrow::Cow;
 use super::Solver;
 use crate::driver::{Driver, count_changes};
 use crate::error::{Diagnosis, Error};
-use crate::network::{RoundingErrors, check_length, matrix_edit_error};
+use crate::network::{Network, RoundingErrors, check_length, matrix_edit_error};
 use crate::sparse::csr::{CsrMatrix, LinearSystem, Rows, b_errors};
 use crate::sparse::input::Matrix;
 use crate::sparse::kernel;
@@ -27,7 +27,7 @@ impl Solver {
     /// n or much of the sparsity pattern changes, the solver starts again from the current `x`.
     ///
     /// If edges define the system, `b` is the injection and `a` is rejected. With labels or
-    /// outputs, n cannot change.
+    /// outputs, n cannot change. Inputs apply to the new values, as they did to the old ones.
     ///
     /// # Errors
     /// Fails if `a` or `b` is invalid, their sizes differ, or a value exceeds 1e100. The system is
@@ -50,11 +50,35 @@ impl Solver {
         let order = a.as_ref().map_or(self.order(), CsrMatrix::rows);
         self.check_replacement(order, a.as_ref(), b)?;
 
-        if let Some(update) = self.injection_edits(b) {
+        if let Some(update) = self.own_b_edits(b).filter(|_| a.is_none()) {
             self.apply(&update)?;
             return Ok(update.len());
         }
+        match a {
+            Some(a) if self.network().is_some_and(Network::has_inputs) => {
+                self.replace_own_values(a, b)
+            }
+            a => self.replace_values(a, b),
+        }
+    }
 
+    /// Replaces the own values of a system that has inputs, but no edges.
+    fn replace_own_values(&mut self, a: CsrMatrix, b: Option<&[f64]>) -> Result<usize, Error> {
+        let mut network = self.network.clone().expect("the system has inputs");
+        let b = b.map_or_else(|| network.own_b(self.b()).into_owned(), <[f64]>::to_vec);
+        let own = LinearSystem::new(a, b).map_err(Diagnosis::System)?;
+        let (a, b) = network.include_inputs(own)?.into_parts();
+
+        // With its network, the solver would take the edits for own values again.
+        let old = self.network.take();
+        let result = self.replace_values(Some(a), Some(&b));
+        self.network = if result.is_ok() { Some(network) } else { old };
+        result
+    }
+
+    /// Replaces the values that the driver has.
+    fn replace_values(&mut self, a: Option<CsrMatrix>, b: Option<&[f64]>) -> Result<usize, Error> {
+        let order = a.as_ref().map_or(self.order(), CsrMatrix::rows);
         if a.is_some() {
             self.rounding = RoundingErrors::default();
         }
@@ -112,14 +136,14 @@ impl Solver {
         Ok(())
     }
 
-    /// Returns the update that makes `b` the injection, or `None` unless edges define the system.
-    fn injection_edits(&self, b: Option<&[f64]>) -> Option<Update> {
+    /// Returns the update that makes `b` the own values, or `None` if the system has neither edges nor inputs.
+    fn own_b_edits(&self, b: Option<&[f64]>) -> Option<Update> {
         let network = self.network()?;
-        let injection = network.b()?;
+        let own = network.b().or_else(|| network.has_inputs().then(|| network.own_b(self.b())))?;
 
         let mut update = Update::new();
         for (row, &value) in b.unwrap_or_default().iter().enumerate() {
-            if value != injection[row] && network.potential(row as u32).is_none() {
+            if value != own[row] && network.potential(row as u32).is_none() {
                 update.set_b(row, value);
             }
         }

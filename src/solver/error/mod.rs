@@ -195,6 +195,7 @@ impl Error {
                 | NetworkField::Ground
                 | NetworkField::Edges
                 | NetworkField::B
+                | NetworkField::Inputs
                 | NetworkField::Outputs => ErrorKind::InvalidSystem,
                 NetworkField::BEdits
                 | NetworkField::Entries
@@ -205,6 +206,9 @@ impl Error {
                 | NetworkField::AddNodes
                 | NetworkField::NewGround
                 | NetworkField::AddEdges
+                | NetworkField::RemoveInputs
+                | NetworkField::AddInputs
+                | NetworkField::InputValues
                 | NetworkField::LimitEdits => ErrorKind::InvalidUpdate,
                 NetworkField::Selection => ErrorKind::InvalidOptions,
             },

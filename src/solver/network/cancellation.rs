@@ -52,7 +52,10 @@ pub(crate) fn resolve_additions<'u>(
 
     let indexed = network.map_or(Cow::Borrowed(update), |network| network.index_edits(update));
     let current = |position: EntryIndex| {
-        (exists(position.row) && exists(position.col)).then(|| entry(position))
+        // An addition changes the own value of an entry that has inputs.
+        let own = || network.and_then(|network| network.inputs.own(&position.into()));
+        (exists(position.row) && exists(position.col))
+            .then(|| own().unwrap_or_else(|| entry(position)))
     };
     rounding.resolve(update, &indexed, current)
 }

@@ -6,10 +6,13 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 use super::edges::{EdgeValues, lookup};
+use super::inputs::{InputChanges, Place};
 use super::topology::Terminals;
 use super::{Direction, Network, check_value};
 use crate::error::{Diagnosis, Error};
-use crate::types::network::{Coordinate, EdgeChange, Id, Limits, NetworkError, NetworkField};
+use crate::types::network::{
+    Coordinate, EdgeChange, Id, Limits, NetworkEdits, NetworkError, NetworkField,
+};
 use crate::types::update::{
     BIndex, Change, Edit, EditError, EntryIndex, Update, UpdateField, plan_edits,
 };
@@ -25,6 +28,8 @@ pub(crate) struct Changes {
     pub entries: Vec<(EntryIndex, f64)>,
     /// The limits of outputs, in a what-if case.
     pub limits: Vec<(u32, Limits)>,
+    /// The other fields include the effect of these.
+    pub inputs: InputChanges,
 }
 
 /// The edges that the edits so far have changed, by index.
@@ -35,9 +40,43 @@ struct EditedEdges {
 }
 
 impl Network {
-    /// Validates the edits of edges, `b` and `A`. `current_b` and `current_entry` return the values
-    /// before the update.
+    /// Validates the edits of edges, `b`, `A` and inputs. `current_b` and `current_entry` return the
+    /// values before the update. `removed` has the places with inputs that it may have removed.
     pub(crate) fn changes(
+        &self,
+        update: &Update,
+        removed: Vec<Place>,
+        current_b: impl Fn(usize) -> f64,
+        current_entry: impl Fn(EntryIndex) -> f64,
+    ) -> Result<Changes, Error> {
+        if !self.involves_inputs(update) {
+            return self.own_changes(update, current_b, current_entry);
+        }
+
+        let current = |place: &Place| match *place {
+            Place::B(row) => current_b(row as usize),
+            Place::Entry(row, col) => {
+                current_entry(EntryIndex { row: row as usize, col: col as usize })
+            }
+            Place::Edge(_) => unreachable!("the network has the weights"),
+        };
+        let own = |place: Place| self.inputs.own(&place).unwrap_or_else(|| current(&place));
+        let own_b = |row| own(Place::B(row as u32));
+        let mut changes = self.own_changes(update, own_b, |position| own(position.into()))?;
+
+        let no_edits = NetworkEdits::default();
+        let edits = update.network_edits().unwrap_or(&no_edits);
+        self.combine_with_inputs(edits, removed, current, &mut changes)?;
+        Ok(changes)
+    }
+
+    /// Returns whether the system has inputs, or `update` edits any.
+    pub(super) fn involves_inputs(&self, update: &Update) -> bool {
+        self.has_inputs() || update.input_edits().is_some()
+    }
+
+    /// Validates the edits of edges, `b` and `A`, as if there were no inputs.
+    fn own_changes(
         &self,
         update: &Update,
         current_b: impl Fn(usize) -> f64,

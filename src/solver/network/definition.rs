@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use super::edges::{EdgeValues, Edges};
+use super::inputs::Place;
 use super::names::{self, Names};
 use super::topology::{NO_NODE, Terminals, Topology};
 use super::{LinearForm, Network, PlainOutputs, check_length, check_limits, check_value};
@@ -47,7 +48,8 @@ impl Network {
     /// # Errors
     /// Fails like [`new`](Self::new), or if a vacant position has an edge or a nonzero `b`.
     pub fn restore(definition: NetworkDefinition) -> Result<Self, Error> {
-        let NetworkDefinition { order, labels, edges, b, ground, outputs } = definition;
+        let NetworkDefinition { order, labels, edges, b, ground, outputs, inputs, own_values } =
+            definition;
         let mut network = Self::empty(order);
         if let Some(labels) = labels {
             check_length(NetworkField::Labels, labels.len(), order)?;
@@ -66,6 +68,7 @@ impl Network {
 
         network.plain = Arc::new(network.index_outputs(&outputs, NetworkField::Outputs)?);
         network.limits.extend(outputs.iter().map(|output| output.limits));
+        network.set_inputs(inputs, &own_values)?;
         Ok(network)
     }
 
@@ -210,6 +213,9 @@ impl Network {
             let EdgeValues { weight, offset, .. } = edges.values[index];
             let Terminals { nodes: [from, to], shift } = edges.topology.terminals[index];
             let name = self.output_name(index).to_owned();
+            let own_weight =
+                self.has_inputs().then(|| self.inputs.own(&Place::Edge(name.as_str().into())));
+            let weight = own_weight.flatten().unwrap_or(weight);
             let limits = self.limits[index];
             Edge { name, from: end(from), to: end(to), weight, shift, offset, limits }
         };
@@ -235,8 +241,10 @@ impl Network {
                 .as_ref()
                 .map(|edges| (0..count).map(|index| edge(edges, index)).collect()),
             ground: potentials.map(ground).collect(),
-            b: self.b().unwrap_or_default().to_vec(),
+            b: self.b().unwrap_or_default().into_owned(),
             outputs: (count..).zip(&self.plain.forms).map(output).collect(),
+            inputs: self.input_definitions(),
+            own_values: self.own_values(),
         }
     }
 }

@@ -1,4 +1,4 @@
-//! [`Network`]: the labels, edges and outputs of a system.
+//! [`Network`]: the labels, edges, inputs and outputs of a system.
 //!
 //! This file has its lookups. `definition.rs` builds one, and `plan.rs` applies an update to it.
 
@@ -7,6 +7,7 @@ mod cancellation;
 mod changes;
 mod definition;
 pub(crate) mod edges;
+pub(crate) mod inputs;
 pub(crate) mod islands;
 pub(crate) mod labels;
 pub(crate) mod names;
@@ -18,6 +19,7 @@ mod structure;
 mod target;
 mod topology;
 
+use std::borrow::Cow;
 use std::sync::Arc;
 
 use crate::error::Error;
@@ -30,13 +32,14 @@ use crate::types::update::MAX_VALUE;
 pub(crate) use cancellation::{apply_update, resolve_additions};
 pub(crate) use changes::{Changes, matrix_edit_error};
 use edges::Edges;
+use inputs::Inputs;
 use names::Names;
 pub use plan::Applied;
 pub use replay::{ReplayError, replay};
 pub use rounding::{EntryError, RoundingErrors};
 use topology::Terminals;
 
-/// Labels for the unknowns of a system, named outputs, and optionally the edges that define it.
+/// Labels for the unknowns of a system, named inputs and outputs, and optionally the edges that define it.
 ///
 /// Outputs are numbered with the flows of the edges first. A clone shares the names, and takes
 /// O(n + edges).
@@ -70,6 +73,7 @@ pub struct Network {
     order: usize,
     labels: Option<Arc<Names>>,
     pub(crate) edges: Option<Edges>,
+    pub(crate) inputs: Arc<Inputs>,
     plain: Arc<PlainOutputs>,
     /// The limits of all outputs.
     pub(crate) limits: Vec<Limits>,
@@ -107,7 +111,14 @@ impl Network {
     pub const MAX_TERMS: usize = 1 << 20;
 
     pub(crate) fn empty(order: usize) -> Self {
-        Self { order, labels: None, edges: None, plain: Arc::default(), limits: vec![] }
+        Self {
+            order,
+            labels: None,
+            edges: None,
+            inputs: Arc::default(),
+            plain: Arc::default(),
+            limits: vec![],
+        }
     }
 
     /// Returns the shift of an edge, including the potentials of its grounded ends.
@@ -153,9 +164,9 @@ impl Network {
     }
 
     /// Returns `b` as it was given, if edges define the system. [`Solver::b`](crate::Solver::b)
-    /// also includes the offsets, shifts and potentials.
-    pub fn b(&self) -> Option<&[f64]> {
-        self.edges.as_ref().map(|edges| &edges.injection[..])
+    /// also includes the inputs, offsets, shifts and potentials. O(1), or O(n) with inputs.
+    pub fn b(&self) -> Option<Cow<'_, [f64]>> {
+        self.edges.as_ref().map(|edges| self.own_b(&edges.injection))
     }
 
     /// Returns the index of an unknown. O(log n).
@@ -165,6 +176,12 @@ impl Network {
     pub fn unknown(&self, id: &Id) -> Result<usize, NetworkError> {
         let index = names::resolve(id, self.order, self.labels.as_deref().as_slice(), "a label")?;
         self.check_occupied(index).map(|()| index)
+    }
+
+    /// Returns the index of the unknown with this label or, without labels, with this index as text.
+    fn unknown_from_text(&self, text: &str) -> Result<usize, NetworkError> {
+        let index = text.parse().ok().filter(|_| self.labels.is_none());
+        self.unknown(&index.map_or_else(|| text.into(), Id::Index))
     }
 
     /// Returns whether an edge has this name. O(log edges).
@@ -179,11 +196,7 @@ impl Network {
             return names::resolve(id, self.edge_count(), &[&topology.names], "an edge's name");
         };
 
-        // Without labels, a pair holds indices as text.
-        let [from, to] = ends.each_ref().map(|label| {
-            let index = label.parse().ok().filter(|_| self.labels.is_none());
-            self.unknown(&index.map_or_else(|| label.as_str().into(), Id::Index))
-        });
+        let [from, to] = ends.each_ref().map(|label| self.unknown_from_text(label));
         let from = from? as u32;
         let to = to? as u32;
 
@@ -278,6 +291,7 @@ impl Network {
         let forms = 32 * self.plain.forms.len() + 16 * self.plain.term_count;
         self.labels.as_ref().map_or(0, |names| names.memory_bytes())
             + self.edges.as_ref().map_or(0, Edges::memory_bytes)
+            + self.inputs.memory_bytes()
             + self.plain.names.memory_bytes()
             + (forms + size_of_val(&self.limits[..])) as u64
     }

@@ -126,16 +126,13 @@ impl Names {
     }
 
     /// Iterates over the names, beginning with the alphabetical neighbors of `name`.
-    fn candidates(&self, name: &str) -> impl Iterator<Item = &String> + use<'_> {
+    fn candidates(&self, name: &str) -> impl Iterator<Item = &str> + use<'_> {
         let (block, Ok(place) | Err(place)) = self.search(name);
         let (earlier, later) = self.sorted.split_at(block);
         let earlier_in_block = later.first().map_or(&[][..], |positions| &positions[..place]);
-        let mut before = earlier.iter().flatten().chain(earlier_in_block);
-        let mut after = later.iter().flatten().skip(place);
-
-        // Alternates between the two directions.
-        let pairs = (0..self.list.len()).flat_map(move |_| [after.next(), before.next_back()]);
-        pairs.flatten().map(|&position| &self.list[position as usize])
+        let before = earlier.iter().flatten().chain(earlier_in_block);
+        let after = later.iter().flatten().skip(place);
+        alternate(after, before.rev()).map(|&position| self.list[position as usize].as_str())
     }
 
     pub(crate) fn memory_bytes(&self) -> u64 {
@@ -183,12 +180,31 @@ pub(super) fn resolve(
         earlier_names += names.list.len();
     }
 
+    Err(unknown_name(name, noun, earlier_names, lists.iter().map(|names| names.candidates(name))))
+}
+
+/// Returns the error for a `name` that is not among `count` known ones. Each list of `candidates` for a
+/// suggestion begins with its alphabetical neighbors.
+pub(super) fn unknown_name<'a>(
+    name: &str,
+    noun: &str,
+    count: usize,
+    candidates: impl IntoIterator<Item = impl Iterator<Item = &'a str>>,
+) -> NetworkError {
     let name = &name[..name.floor_char_boundary(Network::MAX_NAME_BYTES)];
-    let expected =
-        if earlier_names == 0 { format!("{noun} (there are none)") } else { noun.to_owned() };
+    let expected = if count == 0 { format!("{noun} (there are none)") } else { noun.to_owned() };
     let error = NetworkError::new(expected, format!("`{name}`"));
-    let closest = if MAY_SUGGEST.get() { closest(name, lists) } else { None };
-    Err(NetworkError { is_unknown_name: true, closest, ..error })
+    let closest = if MAY_SUGGEST.get() { closest(name, candidates) } else { None };
+    NetworkError { is_unknown_name: true, closest, ..error }
+}
+
+/// Takes one item from each iterator in turn, until both have ended.
+pub(super) fn alternate<T>(
+    mut first: impl Iterator<Item = T>,
+    mut second: impl Iterator<Item = T>,
+) -> impl Iterator<Item = T> {
+    let pairs = std::iter::repeat_with(move || [first.next(), second.next()]);
+    pairs.take_while(|pair| pair.iter().any(Option::is_some)).flatten().flatten()
 }
 
 thread_local!(static MAY_SUGGEST: Cell<bool> = const { Cell::new(true) });
@@ -213,23 +229,26 @@ impl Drop for NoSuggestions {
 
 /// Returns the most similar name, if at most half of its characters differ. A name with another
 /// number is another item, not a misspelling.
-fn closest<'a>(name: &str, lists: &[&'a Names]) -> Option<String> {
+fn closest<'a, List: Iterator<Item = &'a str>>(
+    name: &str,
+    candidates: impl IntoIterator<Item = List>,
+) -> Option<String> {
     let lowercase = name.to_lowercase();
-    let affordable = |names: &&'a Names| {
+    let affordable = |list: List| {
         let mut cost = 0;
-        names.candidates(name).take_while(move |known| {
+        list.take_while(move |known| {
             cost += (known.len() * name.len()).max(MIN_COMPARISON_COST);
             cost <= SEARCH_BUDGET
         })
     };
-    lists
-        .iter()
+    candidates
+        .into_iter()
         .flat_map(affordable)
         .filter(|known| numbers(name).next().is_none() || numbers(name).eq(numbers(known)))
         .map(|known| (strsim::osa_distance(&lowercase, &known.to_lowercase()), known))
         .filter(|(distance, known)| 2 * distance <= known.len().max(2))
         .min()
-        .map(|(_, known)| known.clone())
+        .map(|(_, known)| known.to_owned())
 }
 
 /// Iterates over the runs of digits in `name`, without leading zeros.

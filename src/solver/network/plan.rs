@@ -10,6 +10,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::edges::{Edges, lookup};
+use super::inputs::Place;
 use super::structure::Journal;
 use super::target::Target;
 use super::{Changes, Network, PlainOutputs, check_limits, check_value};
@@ -80,16 +81,19 @@ impl Network {
         }
 
         let mut plan = self.plan_outputs(update)?;
+        let nodes = journal.nodes();
+        let removed = self.places_with_inputs(&nodes, journal.taken_edges());
         let edits = if let Some(edges) = &self.edges {
-            plan.changes = self.changes(update, |row| edges.injection[row], |_| 0.0)?;
+            plan.changes = self.changes(update, removed, |row| edges.injection[row], |_| 0.0)?;
             let translated = translate(edges, &plan.changes, journal.pairs(&edges.topology));
             let locate = |error: NetworkError| NetworkError {
                 field: structural_field.unwrap_or(error.field),
                 ..error
             };
             Cow::Owned(translated.map_err(locate)?)
-        } else if structural_field.is_some() {
-            Cow::Owned(self.reset_nodes(update, &journal.nodes(), target)?)
+        } else if structural_field.is_some() || self.involves_inputs(update) {
+            plan.changes = self.matrix_changes(update, &nodes, removed, target)?;
+            Cow::Owned(self.assignments(&plan.changes, &nodes, target))
         } else {
             // Without edges, this only rejects edits of edges. The target validates the rest.
             self.edge_changes(update)?;
@@ -98,7 +102,7 @@ impl Network {
 
         target.apply(&edits, self.order).map_err(Diagnosis::Update)?;
         self.commit(plan);
-        Ok(Applied { edits, nodes: journal.nodes() })
+        Ok(Applied { edits, nodes })
     }
 
     /// Validates the edits of outputs and limits.
@@ -142,22 +146,26 @@ impl Network {
         Ok(limits.map(|(output, limits)| (output as u32, limits)).collect())
     }
 
-    /// Returns the assignments for a system without edges in which the positions `nodes` have gained or
-    /// lost their node, followed by those of `update`. A new node starts with zeros in its row and
-    /// column, and a vacant position gets those of the identity.
-    fn reset_nodes(
+    /// Validates `update` for a system without edges, in which the positions `nodes` have gained or lost
+    /// their node. A new node starts with zeros in its row and column.
+    fn matrix_changes(
         &self,
         update: &Update,
         nodes: &[u32],
-        target: &mut dyn Target,
-    ) -> Result<Update, Error> {
+        removed: Vec<Place>,
+        target: &dyn Target,
+    ) -> Result<Changes, Error> {
         let is_reset = |node: usize| nodes.binary_search(&(node as u32)).is_ok();
         let current_entry = |EntryIndex { row, col }| {
             if is_reset(row) || is_reset(col) { 0.0 } else { target.entry(row, col).unwrap_or(0.0) }
         };
         let current_b = |row| if is_reset(row) { 0.0 } else { target.b()[row] };
-        let changes = self.changes(update, current_b, current_entry)?;
+        self.changes(update, removed, current_b, current_entry)
+    }
 
+    /// Returns the assignments that reset the positions `nodes` of a system without edges, followed by
+    /// those of `changes`. A vacant position gets the row and the column of the identity.
+    fn assignments(&self, changes: &Changes, nodes: &[u32], target: &mut dyn Target) -> Update {
         let mut edits = Update::new();
         let removed =
             Vec::from_iter(nodes.iter().copied().filter(|&node| self.is_vacant(node as usize)));
@@ -175,23 +183,31 @@ impl Network {
             edits.set_entry(row, row, diagonal);
         }
 
-        for (EntryIndex { row, col }, value) in changes.entries {
+        for &(EntryIndex { row, col }, value) in &changes.entries {
             edits.set_entry(row, col, value);
         }
-        for (row, value) in changes.b {
+        for &(row, value) in &changes.b {
             edits.set_b(row as usize, value);
         }
-        Ok(edits)
+        edits
     }
 
     fn commit(&mut self, plan: Plan) {
-        self.assign(&plan.changes);
+        self.commit_changes(plan.changes);
         if let Some(plain) = plan.outputs {
             self.limits.resize(self.edge_count() + plain.forms.len(), Limits::default());
             self.plain = plain;
         }
         for (index, limits) in plan.limits {
             self.limits[index] = limits;
+        }
+    }
+
+    /// Works like [`assign`](Self::assign), and also applies the changes of inputs.
+    pub(super) fn commit_changes(&mut self, changes: Changes) {
+        self.assign(&changes);
+        if !changes.inputs.is_empty() {
+            Arc::make_mut(&mut self.inputs).commit(changes.inputs);
         }
     }
 

@@ -69,6 +69,11 @@ impl Journal {
         nodes
     }
 
+    /// Iterates over the names of the edges that were removed, or have moved to another index.
+    pub(crate) fn taken_edges(&self) -> impl Iterator<Item = &str> {
+        self.edges.put.iter().map(|(_, record)| record.name.as_str())
+    }
+
     /// Returns the pairs of nodes whose entries of `A` may have changed.
     pub(crate) fn pairs(&self, topology: &Topology) -> Vec<[u32; 2]> {
         let ground = topology.end(NO_NODE);

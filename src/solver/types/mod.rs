@@ -5,6 +5,7 @@ pub(crate) mod cancel;
 pub(crate) mod correction;
 pub(crate) mod decimal;
 pub(crate) mod error_bound;
+pub(crate) mod input;
 pub(crate) mod memory_fault;
 pub(crate) mod network;
 pub(crate) mod options;

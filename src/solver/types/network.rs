@@ -2,6 +2,8 @@
 
 use std::fmt;
 
+use crate::types::input::{Input, InputEdits, OwnValue};
+
 /// Estimated memory of an edge with its entries of `A`, without its name.
 const BYTES_PER_EDGE: usize = 164;
 
@@ -234,6 +236,13 @@ pub struct NetworkDefinition {
     pub ground: Vec<Ground>,
     /// Outputs in addition to the flows of the edges. Edges and outputs have distinct names.
     pub outputs: Vec<Output>,
+    /// The inputs. `edges` and `b` have their own values, without these.
+    #[cfg_attr(feature = "serde", serde(default))]
+    pub inputs: Vec<Input>,
+    /// Without edges, the nonzero own values of the entries to which `inputs` add.
+    /// [`Network::include_inputs`](crate::Network::include_inputs) takes them from a system.
+    #[cfg_attr(feature = "serde", serde(default))]
+    pub own_values: Vec<OwnValue>,
 }
 
 /// New parameters of an [`Edge`]. Those that are `None` do not change.
@@ -263,6 +272,9 @@ pub struct NetworkEdits {
     /// New shifts, each with the index of its item in `edges`, in ascending order.
     #[cfg_attr(feature = "serde", serde(default))]
     pub shifts: Vec<(u32, f64)>,
+    /// The inputs that are removed, defined and set.
+    #[cfg_attr(feature = "serde", serde(default))]
+    pub inputs: InputEdits,
 }
 
 /// The nodes and edges that an update removes and adds, in the order of these fields.
@@ -318,7 +330,7 @@ impl NetworkEdits {
         &self.structure.remove_nodes
     }
 
-    /// Estimates the memory for the new labels, outputs and edges, with the entries of the edges.
+    /// Estimates the memory for the new labels, inputs, outputs and edges, with the entries of the edges.
     pub fn added_bytes(&self) -> u64 {
         let labels = self.added_nodes().iter().map(String::len);
         let edges = self.structure.add_edges.iter().map(|edge| BYTES_PER_EDGE + edge.name.len());
@@ -329,7 +341,7 @@ impl NetworkEdits {
         let outputs = outputs.map(|output| {
             BYTES_PER_OUTPUT + output.name.len() + BYTES_PER_TERM * output.terms.len()
         });
-        labels.chain(edges).chain(outputs).sum::<usize>() as u64
+        (labels.chain(edges).chain(outputs).sum::<usize>() + self.inputs.added_bytes()) as u64
     }
 }
 
@@ -430,6 +442,14 @@ pub enum NetworkField {
     NewGround,
     /// The edges that an update adds.
     AddEdges,
+    /// The inputs of a definition.
+    Inputs,
+    /// The inputs that an update removes.
+    RemoveInputs,
+    /// The inputs that an update defines.
+    AddInputs,
+    /// The values that an update gives to inputs.
+    InputValues,
 }
 
 impl NetworkField {
@@ -449,6 +469,9 @@ impl NetworkField {
             Self::RemoveNodes => "remove_nodes",
             Self::AddNodes => "add_nodes",
             Self::AddEdges => "add_edges",
+            Self::Inputs | Self::InputValues => "inputs",
+            Self::RemoveInputs => "remove_inputs",
+            Self::AddInputs => "add_inputs",
         }
     }
 }

@@ -152,7 +152,7 @@ impl Base {
         let inverse = Inverse::new(a, network.has_edges(), previous, shared, options, cancel)?;
         let mut x = inverse.factorization.solve_with_bounds(&b, Orientation::Normal, cancel)?.x;
         x.push(0.0);
-        let b = network.b().map_or(b, <[f64]>::to_vec);
+        let b = network.edges.as_ref().map_or(b, |edges| edges.injection.clone());
         let residual = Residual::default();
 
         let flow_gain = match &network.edges {

@@ -114,7 +114,7 @@ impl WhatIf {
         let rounding = RoundingErrors::default();
         let resolved =
             resolve_additions(case, rows.count(), entry, Some(self.network()), &rounding);
-        let changes = self.network().changes(&resolved.update, b, entry)?;
+        let changes = self.network().changes(&resolved.update, vec![], b, entry)?;
         Ok(Changes { limits: self.network().limit_changes(case)?, ..changes })
     }
 

@@ -3,6 +3,7 @@
 use super::WhatIf;
 use super::ranking::largest;
 use crate::error::Error;
+use crate::network::inputs::{Declared, Place};
 use crate::network::outputs::OutputValue;
 use crate::types::cancel::CancelToken;
 use crate::types::network::Id;
@@ -22,6 +23,20 @@ pub struct Sensitivities {
     pub edges: Vec<EdgeSensitivity>,
     /// `∂y/∂Aᵢⱼ` for the stored entries of a system without edges.
     pub entries: Vec<EntrySensitivity>,
+    /// `∂y/∂v` for the value `v` of an input. Inputs that act on an island are omitted.
+    #[cfg_attr(feature = "serde", serde(default, skip_serializing_if = "Vec::is_empty"))]
+    pub inputs: Vec<InputSensitivity>,
+}
+
+/// The derivative of an output with respect to an input.
+#[derive(Debug, Clone, PartialEq)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[cfg_attr(feature = "schemars", derive(schemars::JsonSchema))]
+pub struct InputSensitivity {
+    /// The name of the input.
+    pub input: String,
+    /// To first order, the change of the output `y` per unit added to the value of the input.
+    pub derivative: f64,
 }
 
 /// The derivative of an output with respect to an entry of `b`.
@@ -91,7 +106,9 @@ impl WhatIf {
         let b = top(grounded, count, |node| z[node]);
         let b =
             b.map(|(index, derivative)| BSensitivity { unknown: network.label(index), derivative });
-        let mut result = Sensitivities { output, b: b.collect(), edges: vec![], entries: vec![] };
+        let inputs = self.input_sensitivities(index, &z, count);
+        let mut result =
+            Sensitivities { output, b: b.collect(), edges: vec![], entries: vec![], inputs };
 
         if let Some(edges) = &network.edges {
             let derivative = |edge: usize| {
@@ -114,6 +131,47 @@ impl WhatIf {
             }
         }
         Ok(result)
+    }
+
+    /// Returns the `count` largest derivatives of an `output` with respect to inputs, given `z = A⁻ᵀc`.
+    fn input_sensitivities(&self, output: usize, z: &[f64], count: usize) -> Vec<InputSensitivity> {
+        let derivative = |(name, declared): (_, &Declared)| {
+            let terms = declared.terms.iter().map(|(place, coefficient)| {
+                Some(coefficient * self.term_derivative(output, z, name, place)?)
+            });
+            Some((name, terms.sum::<Option<f64>>()?))
+        };
+        let derivatives = Vec::from_iter(self.network().inputs.iter().filter_map(derivative));
+
+        let largest = top(0..derivatives.len(), count, |input| derivatives[input].1);
+        let describe = |(input, derivative): (usize, f64)| {
+            let (name, _) = derivatives[input];
+            InputSensitivity { input: name.to_owned(), derivative }
+        };
+        largest.map(describe).collect()
+    }
+
+    /// Returns the derivative of an `output` with respect to the part of the input `name` at `place`, or
+    /// `None` if that is in an island.
+    fn term_derivative(&self, output: usize, z: &[f64], name: &str, place: &Place) -> Option<f64> {
+        let network = self.network();
+        let x = &self.base.x;
+        let is_grounded = |node: u32| self.base.islands.of(node).is_none();
+        match *place {
+            Place::B(row) => is_grounded(row).then(|| z[row as usize]),
+            Place::Entry(row, col) => Some(-z[row as usize] * x[col as usize]),
+            Place::Edge(ref edge) => {
+                let edges = network.edges.as_ref()?;
+                let edge = network.find_output(edge)?;
+                let ends = edges.topology.ends[edge];
+                let [from, to] = ends.map(|node| node as usize);
+
+                let difference = x[from] - x[to] - edges.values[edge].shift;
+                let flow = network.inputs.weight_derivative(place, name) * difference;
+                let share = f64::from(edge == output) - (z[from] - z[to]);
+                ends.into_iter().all(is_grounded).then_some(share * flow)
+            }
+        }
     }
 
     /// Returns the coefficients `c` of an output, followed by that of ground.

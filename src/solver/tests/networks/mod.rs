@@ -5,6 +5,7 @@ mod definition;
 mod general;
 mod ground;
 mod high_degree;
+mod inputs;
 mod structure;
 mod what_if;
 

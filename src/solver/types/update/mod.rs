@@ -7,6 +7,7 @@ use std::borrow::Cow;
 use std::sync::Arc;
 
 use crate::types::assignments::Assignments;
+use crate::types::input::{Input, InputEdits};
 use crate::types::network::{
     Coordinate, Edge, EdgeChange, Ground, Id, Limits, NetworkEdits, Output, OutputEdit,
 };
@@ -189,8 +190,8 @@ impl Update {
         self
     }
 
-    /// Removes a node with its edges, or with its row and column. No output may refer to it, unless
-    /// this update replaces the outputs.
+    /// Removes a node with its edges, or with its row and column. No input or output may refer to
+    /// it, unless this update replaces or removes that.
     pub fn remove_node(&mut self, node: impl Into<Id>) -> &mut Self {
         self.network.get_or_insert_default().structure.remove_nodes.push(node.into());
         self
@@ -228,6 +229,34 @@ impl Update {
         };
         self.network.get_or_insert_default().labels.push((coordinate, edit, label));
         usize::MAX
+    }
+
+    /// Sets the value of an [`Input`]. It is absolute, so repeating it changes nothing.
+    pub fn set_input(&mut self, name: impl Into<String>, value: f64) -> &mut Self {
+        self.input_edits_mut().set.push((name.into(), value));
+        self
+    }
+
+    /// Adds an input, or replaces the definition of the one that has its name.
+    pub fn add_input(&mut self, input: Input) -> &mut Self {
+        self.input_edits_mut().add.push(input);
+        self
+    }
+
+    /// Removes an input. What has depended on it returns to its own value.
+    pub fn remove_input(&mut self, name: impl Into<String>) -> &mut Self {
+        self.input_edits_mut().remove.push(name.into());
+        self
+    }
+
+    /// Returns the edits of inputs, if there are any.
+    pub fn input_edits(&self) -> Option<&InputEdits> {
+        self.network_edits().map(|edits| &edits.inputs).filter(|edits| !edits.is_empty())
+    }
+
+    /// Returns the edits of inputs for modification.
+    pub fn input_edits_mut(&mut self) -> &mut InputEdits {
+        &mut self.network.get_or_insert_default().inputs
     }
 
     /// Replaces all outputs that are not edges.
@@ -326,6 +355,7 @@ impl Update {
             own.edges.extend(edits.edges);
             own.outputs.extend(edits.outputs);
             own.structure.append(edits.structure);
+            own.inputs.append(edits.inputs);
         }
         self.b.extend(later.b);
         self.entries.extend(later.entries);
@@ -359,7 +389,7 @@ impl Update {
     pub fn len(&self) -> usize {
         let network = self.network_edits().map_or(0, |edits| {
             let structure: usize = edits.structure.counts().iter().map(|(_, count)| count).sum();
-            edits.edges.len() + edits.outputs.len() + structure
+            edits.edges.len() + edits.outputs.len() + edits.inputs.len() + structure
         });
         self.b.len() + self.entries.len() + network + self.assignments().map_or(0, Assignments::len)
     }
@@ -379,7 +409,7 @@ impl Update {
     }
 
     /// Combines updates into one with the same effect, up to the rounding of sums in `b`. Only the
-    /// first of them may add or remove nodes and edges, because those changes precede all others.
+    /// first of them may add or remove nodes, edges and inputs, because those changes precede all others.
     ///
     /// Edits of the same value are merged where that is possible without knowing the system. The
     /// result is rejected if one of the updates would be, except where only an intermediate value
