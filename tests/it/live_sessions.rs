@@ -196,7 +196,7 @@ async fn concurrent_updates_during_first_solve_are_all_applied() {
     let mut versions: Vec<u64> = replies
         .iter()
         .map(|reply| match reply.as_ref().unwrap().verdicts.as_slice() {
-            [UpdateVerdict::Accepted { system_version }] => system_version.0,
+            [UpdateVerdict::Accepted { system_version, .. }] => system_version.0,
             other => panic!("{other:?}"),
         })
         .collect();

@@ -33,5 +33,5 @@ pub(crate) fn add_cost(row: usize, amount: f64) -> SourcedUpdate {
 }
 
 pub(crate) fn accepted(version: u64) -> UpdateVerdict {
-    UpdateVerdict::Accepted { system_version: SystemVersion(version) }
+    UpdateVerdict::Accepted { system_version: SystemVersion(version), superseded: 0 }
 }

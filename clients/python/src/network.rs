@@ -44,7 +44,15 @@ impl Definition {
     pub(crate) fn complete(self, order: usize, b: Vec<f64>) -> NetworkDefinition {
         let edges = self.edges.map(EdgeColumns::into_edges);
         let outputs = self.outputs.into_iter().map(Output::from).collect();
-        NetworkDefinition { order, labels: self.labels, edges, b, ground: self.ground, outputs }
+        NetworkDefinition {
+            order,
+            labels: self.labels,
+            edges,
+            b,
+            ground: self.ground,
+            outputs,
+            ..NetworkDefinition::default()
+        }
     }
 }
 

@@ -100,7 +100,7 @@ impl Solver {
 
     /// Returns `b` as it was given, if edges define the system.
     fn network_b<'py>(&mut self, py: Python<'py>) -> PyResult<Option<Bound<'py, PyArray1<f64>>>> {
-        Ok(self.checked(py)?.network().and_then(Network::b).map(|b| PyArray1::from_slice(py, b)))
+        Ok(self.checked(py)?.network().and_then(Network::b).map(|b| PyArray1::from_slice(py, &b)))
     }
 
     fn set_initial_version(&mut self, version: u64) {

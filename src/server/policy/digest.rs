@@ -10,8 +10,10 @@
 
 use std::time::Duration;
 
-use weir_solver::advanced::{Coordinate, OutputEdit, StructureEdits};
-use weir_solver::{Edge, Ground, Id, Limits, Network, NetworkDefinition, NetworkEdits, Output};
+use weir_solver::advanced::{Coordinate, InputEdits, OutputEdit, OwnValue, StructureEdits};
+use weir_solver::{
+    Edge, Ground, Id, Input, Limits, Network, NetworkDefinition, NetworkEdits, Output,
+};
 
 /// The input of a digest, which grows by one field at a time.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -140,20 +142,39 @@ impl<A: Digested, B: Digested, C: Digested> Digested for (A, B, C) {
 
 impl Digested for Network {
     fn write(&self, input: &mut DigestInput) {
-        let NetworkDefinition { order, labels, edges, b, ground, outputs } = self.definition();
+        let NetworkDefinition { order, labels, edges, b, ground, outputs, inputs, own_values } =
+            self.definition();
         input.add(order).add(labels).add(edges).add(b).add(ground).add(outputs);
+        input.add_tagged("inputs", (!inputs.is_empty()).then_some((inputs, own_values)));
     }
 }
 
 impl Digested for NetworkEdits {
     fn write(&self, input: &mut DigestInput) {
-        let Self { labels, edges, outputs, structure, shifts } = self;
+        let Self { labels, edges, outputs, structure, shifts, inputs } = self;
         let StructureEdits { remove_edges, remove_nodes, add_nodes, ground, add_edges } = structure;
         input.add(labels).add(edges).add(outputs);
         input.add(remove_edges).add(remove_nodes).add(add_nodes).add(ground).add(add_edges);
         if !shifts.is_empty() {
             input.add(shifts);
         }
+        // A retry may have a later timestamp.
+        let InputEdits { remove, add, set, time: _ } = inputs;
+        input.add_tagged("inputs", (!inputs.is_empty()).then_some((remove, add, set)));
+    }
+}
+
+impl Digested for Input {
+    fn write(&self, input: &mut DigestInput) {
+        let Self { name, value, b, entries, edges, min_reporters } = self;
+        input.add(name).add(value).add(b).add(entries).add(edges).add(min_reporters.map(u32::from));
+    }
+}
+
+impl Digested for OwnValue {
+    fn write(&self, input: &mut DigestInput) {
+        let Self { row, col, value } = self;
+        input.add(row).add(col).add(value);
     }
 }
 

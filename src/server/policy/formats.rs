@@ -22,7 +22,7 @@ use serde::{Deserialize, Serialize};
 
 /// The formats of this version. A new [`Feature`] raises `newest`. Raising `oldest` ends rolling upgrades
 /// from the versions before it.
-pub const FORMATS: FormatRange = FormatRange { oldest: 17, newest: 17 };
+pub const FORMATS: FormatRange = FormatRange { oldest: 17, newest: 18 };
 
 /// The store formats that a node supports. Two nodes work together if their ranges overlap.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -52,15 +52,18 @@ impl fmt::Display for FormatRange {
 pub enum Feature {
     /// Labels, edges and outputs.
     Networks,
+    /// Declared inputs, `min_reporters`, and callers that are limited to reports or to named sessions.
+    Inputs,
 }
 
 impl Feature {
-    pub const ALL: [Self; 1] = [Self::Networks];
+    pub const ALL: [Self; 2] = [Self::Networks, Self::Inputs];
 
     /// Returns the format from which on every node has the feature.
     pub fn format(self) -> u8 {
         match self {
             Self::Networks => 17,
+            Self::Inputs => 18,
         }
     }
 
@@ -68,6 +71,7 @@ impl Feature {
     pub fn name(self) -> &'static str {
         match self {
             Self::Networks => "networks",
+            Self::Inputs => "inputs",
         }
     }
 }

@@ -85,7 +85,7 @@ impl SessionSize {
         let bytes = network.memory_bytes();
         let edges = network.edge_count() as u64;
         let labels = network.labels().map_or(0, <[String]>::len) as u64;
-        let injections = network.b().map_or(0, <[f64]>::len) as u64;
+        let injections = if network.has_edges() { network.order() as u64 } else { 0 };
         let fixed_bytes = EDGE_BYTES * edges + LABEL_BYTES * labels + INJECTION_BYTES * injections;
         Self::from(NetworkVolume {
             bytes,

@@ -2,13 +2,14 @@
 //! without running it. Nothing is solved, so `x` does not change.
 
 use weir_protocol::storage::record::{Checkpoint, SessionRecord};
+use weir_protocol::values::timestamp::Timestamp;
 use weir_runtime::moment::Moment;
 use weir_solver::advanced::{LinearSystem, NoSuggestions, SolverExt};
 
 use crate::messages::FeedStep;
 use crate::prepared::PreparedSession;
 use crate::restore::RecoveryError;
-use crate::solve::{Solve, SourcedUpdate, UpdateContent};
+use crate::solve::{Arrival, Solve, SourcedUpdate, UpdateContent};
 
 /// Returns `record` after the steps in `backlog`, which has one list for each of its feeds.
 /// No memory limit applies, because an export must not omit an update. O(nnz + edits), plus the
@@ -20,6 +21,7 @@ pub fn apply_backlog(
     mut record: SessionRecord,
     backlog: Vec<Vec<FeedStep>>,
     now: Moment,
+    wall_time: Timestamp,
 ) -> Result<SessionRecord, RecoveryError> {
     let Checkpoint { matrix, b, network, rounding, x, version, accepted, reports } =
         record.checkpoint;
@@ -39,7 +41,11 @@ pub fn apply_backlog(
             // A feed carries only edits. As in a running session, a rejected update is skipped.
             if let Some(SourcedUpdate { content: UpdateContent::Edits(edits), source, .. }) = update
             {
-                let _ = solve.apply_edits(edits, source, now, None);
+                let _ = solve.apply_edits(
+                    edits,
+                    source,
+                    Arrival { now, wall_time, is_from_feed: true },
+                );
             }
         }
     }

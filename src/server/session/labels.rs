@@ -98,7 +98,9 @@ impl UpdateVerdict {
         match self {
             Self::OutcomeUnknown => "outcome unknown".to_owned(),
             Self::OwnedElsewhere(_, owner) => format!("redirected to {owner}"),
-            Self::Accepted { system_version } => format!("applied at version {}", system_version.0),
+            Self::Accepted { system_version, .. } => {
+                format!("applied at version {}", system_version.0)
+            }
             Self::Duplicate { system_version } => {
                 format!("duplicate of version {}", system_version.0)
             }

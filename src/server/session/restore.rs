@@ -217,6 +217,9 @@ fn apply_updates(
             let (_, votes) = checkpoint.reports.merge(report, rules);
             checkpoint.reports.record(report, votes, update.version);
         }
+        if let Some((edits, time)) = update.delta.input_edits().zip(update.inputs_edited_at) {
+            checkpoint.reports.record_edits(edits, time);
+        }
         if let Some(source) = update.source.clone() {
             checkpoint.accepted.insert_update(source, update.applied(), &update.delta);
         }

@@ -124,6 +124,7 @@ impl EdgeTable {
             b: self.injection.clone(),
             ground: vec![],
             outputs: vec![spread],
+            ..NetworkDefinition::default()
         };
         Network::new(definition).expect("a generated network is valid")
     }

@@ -64,7 +64,7 @@ impl Acknowledgement {
         persistence: Option<Persistence>,
         sent_at: Moment,
     ) -> Option<Self> {
-        let (UpdateVerdict::Accepted { system_version: version }
+        let (UpdateVerdict::Accepted { system_version: version, .. }
         | UpdateVerdict::Duplicate { system_version: version }) = *verdict
         else {
             return None;

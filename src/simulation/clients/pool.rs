@@ -201,7 +201,7 @@ impl MachinePool {
     /// Enters the updates that `response` acknowledges in the ledger of losses.
     pub(crate) fn record_verdicts(&self, session: SessionId, response: &UpdateVerdicts) {
         for verdict in &response.verdicts {
-            if let UpdateVerdict::Accepted { system_version }
+            if let UpdateVerdict::Accepted { system_version, .. }
             | UpdateVerdict::Duplicate { system_version } = *verdict
             {
                 self.record_update(session, system_version, response.persistence);

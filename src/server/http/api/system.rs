@@ -137,8 +137,9 @@ async fn get_system(
         return Ok(reserved_response(&access, response, archive, memory, slot));
     }
 
-    let encode =
-        move || snapshot.network_fields(&mut memory).map(|fields| (fields, snapshot, memory));
+    let encode = move || {
+        snapshot.network_fields(&mut memory).map(|fields| (fields, snapshot.into_given(), memory))
+    };
     let (fields, snapshot, memory) = web::block(encode).await.map_err(|_| NodeError::Stopped)??;
     let (download, body) = Download::new(&access, (slot, memory));
     actix_rt::spawn(async move { download.send(snapshot.json_chunks(fields)).await });

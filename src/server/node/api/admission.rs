@@ -63,7 +63,7 @@ impl Node {
         if stream.live || stream.name.is_some() {
             self.check_writable(None)?;
         }
-        self.use_features_of_session(&solver).await?;
+        self.use_features_of_session(&solver, &stream).await?;
 
         let connect =
             |socket| self.subscriber_channel(&socket, self.reserve_for_follow(&stream.follow())?);
@@ -173,6 +173,9 @@ fn initial_checkpoint(
     solver: &mut Solver,
     imported: Option<Box<ImportedState>>,
 ) -> Box<Checkpoint> {
-    let ImportedState { accepted, reports } = *imported.unwrap_or_default();
-    Box::new(Checkpoint { accepted, reports, ..Checkpoint::from_solver(solver) })
+    let checkpoint = Checkpoint::from_solver(solver);
+    Box::new(match imported.map(|imported| *imported) {
+        Some(ImportedState { accepted, reports }) => Checkpoint { accepted, reports, ..checkpoint },
+        None => checkpoint,
+    })
 }

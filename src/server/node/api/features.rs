@@ -5,18 +5,27 @@
 
 use weir_policy::access::Permission;
 use weir_policy::formats::Feature;
+use weir_protocol::stream::options::StreamOptions;
 use weir_runtime::seeded_bug::SeededBug;
 use weir_session::error::NodeError;
 use weir_session::solve::{SourcedUpdate, UpdateContent};
-use weir_solver::Solver;
+use weir_solver::{Network, Solver};
 
 use crate::Node;
 use crate::messages::RequireFormat;
 
 impl Node {
     /// Enables the features that a new session needs.
-    pub(crate) async fn use_features_of_session(&self, solver: &Solver) -> Result<(), NodeError> {
-        if solver.network().is_some() { self.use_feature(Feature::Networks).await } else { Ok(()) }
+    pub(crate) async fn use_features_of_session(
+        &self,
+        solver: &Solver,
+        stream: &StreamOptions,
+    ) -> Result<(), NodeError> {
+        let of_options = stream.min_reporters.map(|_| Feature::Inputs);
+        match of_options.or(solver.network().map(feature_of_network)) {
+            Some(feature) => self.use_feature(feature).await,
+            None => Ok(()),
+        }
     }
 
     /// Enables the features that any of `updates` needs.
@@ -24,10 +33,11 @@ impl Node {
         &self,
         updates: &[SourcedUpdate],
     ) -> Result<(), NodeError> {
-        if updates.iter().any(needs_networks) {
+        let features = updates.iter().filter_map(feature_of_update);
+        if let Some(feature) = features.max_by_key(|feature| feature.format()) {
             // A caller that may not update must not end the way back either.
             self.require(Permission::Change)?;
-            self.use_feature(Feature::Networks).await?;
+            self.use_feature(feature).await?;
         }
         Ok(())
     }
@@ -36,7 +46,7 @@ impl Node {
     ///
     /// # Errors
     /// [`NodeError::UpgradeIncomplete`] while a node lacks that format; [`NodeError::Store`].
-    async fn use_feature(&self, feature: Feature) -> Result<(), NodeError> {
+    pub(crate) async fn use_feature(&self, feature: Feature) -> Result<(), NodeError> {
         let format = feature.format();
         let own = self.inner.formats;
         let incomplete = || NodeError::UpgradeIncomplete { feature: feature.name().into(), format };
@@ -60,10 +70,20 @@ impl Node {
     }
 }
 
-fn needs_networks(update: &SourcedUpdate) -> bool {
+/// Returns the newest feature that a network needs.
+fn feature_of_network(network: &Network) -> Feature {
+    if network.has_inputs() { Feature::Inputs } else { Feature::Networks }
+}
+
+/// Returns the newest feature that an update needs, if any.
+fn feature_of_update(update: &SourcedUpdate) -> Option<Feature> {
     match &update.content {
-        UpdateContent::Edits(edits) => edits.network_edits().is_some(),
-        UpdateContent::Report(report) => !report.labels.is_empty(),
-        UpdateContent::Replacement(replacement) => replacement.network.is_some(),
+        UpdateContent::Edits(edits) if edits.input_edits().is_some() => Some(Feature::Inputs),
+        UpdateContent::Edits(edits) => edits.network_edits().map(|_| Feature::Networks),
+        UpdateContent::Report(report) if !report.inputs.is_empty() => Some(Feature::Inputs),
+        UpdateContent::Report(report) => (!report.labels.is_empty()).then_some(Feature::Networks),
+        UpdateContent::Replacement(replacement) => {
+            replacement.network.as_deref().map(feature_of_network)
+        }
     }
 }

@@ -15,6 +15,7 @@ pub(super) enum Field {
     Offset,
     Shift,
     Limits,
+    Input,
 }
 
 /// A value that an update sets.
@@ -33,6 +34,10 @@ pub(super) enum Key<'a> {
 impl<'a> Target<'a> {
     /// The number of different [forms](Self::form).
     pub(super) const FORMS: u8 = 9;
+
+    fn of_input(name: &'a str) -> Self {
+        Self { field: Field::Input, keys: [Key::Name(name), Key::None] }
+    }
 
     fn of_id(field: Field, id: &'a Id) -> Self {
         let keys = match id {
@@ -113,6 +118,10 @@ pub(super) fn for_each_assignment(update: &Update, mut visit: impl FnMut(&Target
             visit(&Target::of_id(Field::Limits, output));
         }
     }
+    // Inputs with a time are ordered by that, across all senders.
+    for (name, _) in edits.inputs.set.iter().filter(|_| edits.inputs.time.is_none()) {
+        visit(&Target::of_input(name));
+    }
 }
 
 /// Returns `update` without the assignments that fail `keep`. A compare-and-set checks itself.
@@ -161,8 +170,12 @@ pub(super) fn retain_assignments(
         OutputEdit::Limits(output, _) => keep(&Target::of_id(Field::Limits, output)),
         OutputEdit::Replace(_) => true,
     });
+    let outputs = outputs.cloned().collect();
+    let mut inputs = edits.inputs.clone();
+    inputs.set.retain(|(name, _)| edits.inputs.time.is_some() || keep(&Target::of_input(name)));
     let others = NetworkEdits {
-        outputs: outputs.cloned().collect(),
+        inputs,
+        outputs,
         structure: edits.structure.clone(),
         ..NetworkEdits::default()
     };

@@ -47,6 +47,11 @@ pub enum ReportError {
     /// An ordinary update was rejected because it edits these entries of `b`, whose values come
     /// from agents' reports.
     Reported(Vec<ReportedEntry>),
+    /// An ordinary update was rejected because it sets or removes an input that `agents` report.
+    ReportedInput {
+        name: String,
+        agents: Vec<String>,
+    },
 }
 
 /// Why one value for `b` in an agent's report is invalid: its row is out of range or repeated, or

@@ -24,8 +24,11 @@ struct Session {
 
 impl Session {
     fn new(aggregation: CostAggregation, time_to_live: Option<u64>) -> Self {
-        let rules =
-            VotingRules { aggregation, time_to_live: time_to_live.map(Duration::from_secs) };
+        let rules = VotingRules {
+            aggregation,
+            time_to_live: time_to_live.map(Duration::from_secs),
+            min_reporters: None,
+        };
         Self { rules, now: 10_000 * SECOND, ..Self::default() }
     }
 
@@ -40,7 +43,7 @@ impl Session {
             self.b[edit.position.row] = value;
         }
         self.reports.record(&report, votes, SystemVersion(0));
-        assert!(self.reports.is_valid(self.b.len(), 64));
+        assert!(self.reports.is_valid(self.b.len(), None, 64));
         Ok(())
     }
 
@@ -225,4 +228,28 @@ fn report_is_accepted_after_a_fast_clock_is_corrected() {
         assert_eq!(session.b[0], value);
         session.wait(1);
     }
+}
+
+#[test]
+fn explicit_quorum_protects_a_cold_start() {
+    let mut session = Session::new(CostAggregation::Median, None);
+    session.rules.min_reporters = Some(3);
+
+    session.report("faulty", 1e6);
+    session.report("a", 100.0);
+    assert_eq!(session.state(), (0.0, 1));
+
+    session.report("b", 101.0);
+    assert_eq!(session.state(), (101.0, 0));
+}
+
+#[test]
+fn explicit_quorum_of_one_follows_the_last_agent() {
+    let mut session = Session::new(CostAggregation::Median, None);
+    session.rules.min_reporters = Some(1);
+    session.run(&["a", "b", "c", "d", "e"], 100.0, 5);
+
+    session.run(&["a"], 400.0, 15);
+
+    assert_eq!(session.state(), (400.0, 0));
 }

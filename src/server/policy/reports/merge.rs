@@ -1,13 +1,13 @@
-//! What a report changes: the votes of some entries, and their values in `b`. That is computed before
-//! the report is stored, so nothing needs to be undone if the solver rejects the edits.
+//! What a report changes: the votes on some inputs, and their values. That is computed before the report
+//! is stored, so nothing needs to be undone if the solver rejects the edits.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use weir_solver::{Change, Update};
+use weir_solver::Update;
 
 use super::votes::{Ballot, StoredValue, Votes};
-use super::{Action, Author, CostReport, Reports};
+use super::{Action, Author, CostReport, InputId, Reports};
 use crate::cost_merge::CostAggregation;
 
 /// The longest time between the first reports of agents that count as one fleet right away.
@@ -19,31 +19,33 @@ pub struct VotingRules {
     pub aggregation: CostAggregation,
     /// That of the agents that have none of their own.
     pub time_to_live: Option<Duration>,
+    /// That of the inputs that have none of their own.
+    pub min_reporters: Option<u16>,
 }
 
-/// The new votes of each row that a report affects. A row without any is no longer reported.
+/// The new votes on each input that a report affects. An input without any is no longer reported.
 #[derive(Debug)]
-pub struct NewVotes(pub(super) Vec<(usize, Option<Votes>)>);
+pub struct NewVotes(pub(super) Vec<(InputId, Option<Votes>)>);
 
 impl Reports {
-    /// Returns the update that sets the entries that `report` affects, and their new votes.
+    /// Returns the update that sets the inputs that `report` affects, and their new votes.
     ///
-    /// O(costs · agents log agents). A withdrawal, a silence, and the return of an overdue agent scan
-    /// all values.
+    /// O(agents log agents) for each of those inputs. A withdrawal, a lapse, and the return of an overdue
+    /// agent affect all inputs of that agent.
     pub fn merge(&self, report: &CostReport, rules: VotingRules) -> (Update, NewVotes) {
         let slot = self.slot_index(&report.agent);
         let now = report.received_at;
         let first_round = rules.time_to_live.map_or(MAX_FIRST_ROUND, |time| time / 2);
 
-        let mut rows = BTreeMap::from_iter(self.other_rows(report, rules).map(|row| (row, None)));
-        rows.extend(report.costs.iter().map(|&(row, value)| (row as usize, Some(value))));
+        let others = self.other_inputs(report, rules).map(|id| (id.clone(), None));
+        let mut inputs = BTreeMap::from_iter(others);
+        inputs.extend(report.values().map(|(id, value)| (id, Some(value))));
         let punctual_slots = self.punctual_slots(report, rules);
 
         let mut update = Update::default();
-        let mut new_votes = Vec::with_capacity(rows.len());
-        for (row, value) in rows {
-            let votes = self.rows.get(&row).cloned().unwrap_or_default();
-            let mut ballot = Ballot::new(votes, rules.aggregation);
+        let mut new_votes = Vec::with_capacity(inputs.len());
+        for (id, value) in inputs {
+            let mut ballot = self.ballot(&id, rules);
             match (value, report.action) {
                 (Some(value), _) => {
                     let sent_at = report.sent_at.unwrap_or(StoredValue::NEVER);
@@ -60,17 +62,28 @@ impl Reports {
 
             let may_vote = punctual_slots
                 .as_ref()
-                .is_none_or(|punctual| self.agents_of(row).any(|slot| punctual.contains(&slot)));
-            if may_vote && let Some(value) = ballot.vote(now) {
-                update.edit_b(row, Change::Set(value), None);
+                .is_none_or(|punctual| self.agents_of(&id).any(|slot| punctual.contains(&slot)));
+            let time = value.map(|_| report.sent_at.unwrap_or(now));
+            if may_vote && let Some(value) = ballot.vote(now, time) {
+                id.assign(value, &mut update);
             }
-            new_votes.push((row, ballot.finish()));
+            new_votes.push((id, ballot.finish()));
         }
         (update, NewVotes(new_votes))
     }
 
-    /// Iterates over the rows for which the agent has values, if `report` affects all of them.
-    fn other_rows(&self, report: &CostReport, rules: VotingRules) -> impl Iterator<Item = usize> {
+    fn ballot(&self, id: &InputId, rules: VotingRules) -> Ballot {
+        let own_quorum = self.record_of(id).and_then(|record| record.min_reporters);
+        let votes = self.votes.get(id).cloned().unwrap_or_default();
+        Ballot::new(votes, rules.aggregation, own_quorum.or(rules.min_reporters))
+    }
+
+    /// Iterates over the inputs for which the agent has values, if `report` affects all of them.
+    fn other_inputs(
+        &self,
+        report: &CostReport,
+        rules: VotingRules,
+    ) -> impl Iterator<Item = &InputId> {
         let is_affected = match report.action {
             Action::Join if report.author == Author::Listed => false,
             Action::Report | Action::Join if !report.withdraws => {
@@ -80,17 +93,14 @@ impl Reports {
             Action::Expire { .. } | Action::Silence { .. } => true,
         };
         let own = self.slots.get(&report.agent).filter(|_| is_affected);
-        own.into_iter().flat_map(|own| {
-            let rows = self.rows.iter().filter(|(_, votes)| votes.of(own.index).is_some());
-            rows.map(|(&row, _)| row)
-        })
+        own.map(|own| self.inputs_of(own.index)).into_iter().flatten()
     }
 
-    /// For a silence or an expiry, returns the slots of which an entry needs one in order to change.
+    /// For a silence or an expiry, returns the slots of which an input needs one in order to change.
     ///
-    /// Agents that fail together lapse one by one, and the last would decide their entries alone. An
-    /// entry therefore stays as it is if all of its other agents are overdue. Each of them either lapses
-    /// too, or returns, which aggregates all of its entries. In a sum, no agent decides for the others.
+    /// Agents that fail together lapse one by one, and the last would decide their inputs alone. An
+    /// input therefore stays as it is if all of its other agents are overdue. Each of them either lapses
+    /// too, or returns, which aggregates all of its inputs. In a sum, no agent decides for the others.
     fn punctual_slots(&self, report: &CostReport, rules: VotingRules) -> Option<BTreeSet<u16>> {
         let is_lapse = matches!(report.action, Action::Expire { .. } | Action::Silence { .. });
         if !is_lapse || rules.aggregation == CostAggregation::Sum {

@@ -1,9 +1,10 @@
 //! Validation and storage of the cost reports that agents send to a session.
 //!
 //! The session's owner authenticates each report (`node/api/agents.rs`), `membership` follows the agents,
-//! `order` drops late values, and `votes` decides each entry.
+//! `order` drops late values, and `votes` decides each input.
 
 mod error;
+mod inputs;
 pub mod membership;
 mod merge;
 mod order;
@@ -13,29 +14,34 @@ mod volume;
 mod votes;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use error::MAX_LISTED_ERRORS;
 pub use error::{CostError, ReportError, ReportedEntry};
+pub use inputs::{InputId, InputQuality, InputRecord};
 pub use merge::{NewVotes, VotingRules};
 pub use order::LatestReport;
 use report::MAX_SAVED_VALUE;
 pub use report::{Action, Author, CostReport, MAX_CLOCK_SKEW, MAX_REPORTED_VALUE};
 pub use volume::ReportVolume;
 pub use votes::{Decision, StoredValue, Votes};
-use weir_solver::Update;
 use weir_solver::advanced::MAX_VALUE;
+use weir_solver::{Network, Update};
 
 use crate::cost_merge::CostAggregation;
 use crate::ids::{PublicKey, SystemVersion};
 use crate::reports::membership::{AgentState, MAX_AGENTS, MAX_TRACKED_AGENTS, Membership};
 
-/// Each agent's latest value for each entry of `b`. An entry has at most [`MAX_AGENTS`] values.
+/// Each agent's latest value for each input. An input has at most [`MAX_AGENTS`] values.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Reports {
-    rows: BTreeMap<usize, Votes>,
-    /// The number of values in `rows`, and that of the doubtful rows.
-    value_count: usize,
+    votes: BTreeMap<InputId, Votes>,
+    /// The slot and the input of each value in `votes`.
+    by_slot: BTreeSet<(u16, InputId)>,
     doubtful_count: usize,
+    records: BTreeMap<Arc<str>, InputRecord>,
+    /// The length of the names in `votes`, `by_slot` and `records`.
+    name_bytes: usize,
     /// For each agent with reported values, by name: its public key, its number of values, and the
     /// small index that tags them.
     pub slots: BTreeMap<String, AgentSlot>,
@@ -66,27 +72,35 @@ pub struct Deviation {
 impl Reports {
     /// Rebuilds the state from its stored parts. `members` says which values are silent. O(values).
     pub fn from_parts(
-        mut rows: BTreeMap<usize, Votes>,
+        votes: BTreeMap<InputId, Votes>,
+        records: BTreeMap<Arc<str>, InputRecord>,
         slots: BTreeMap<String, AgentSlot>,
         latest: BTreeMap<String, LatestReport>,
         members: Membership,
     ) -> Self {
         let silent = slots.iter().filter(|(name, _)| members.is_silent(name));
         let silent = BTreeSet::from_iter(silent.map(|(_, slot)| slot.index));
-        for stored in rows.values_mut().flat_map(|votes| &mut votes.values) {
-            stored.is_silent = silent.contains(&stored.slot);
+        let name_bytes = records.keys().map(|name| name.len()).sum();
+        let mut reports = Self { records, name_bytes, slots, latest, members, ..Self::default() };
+        for (id, mut votes) in votes {
+            for stored in &mut votes.values {
+                stored.is_silent = silent.contains(&stored.slot);
+            }
+            reports.replace_votes(id, Some(votes));
         }
-        let value_count = rows.values().map(|votes| votes.values.len()).sum();
-        let doubtful_count = rows.values().filter(|votes| votes.is_doubtful()).count();
-        Self { rows, value_count, doubtful_count, slots, latest, members }
+        reports
     }
 
-    /// Returns the votes of each row of `b` that agents report, or did until they expired.
-    pub fn rows(&self) -> &BTreeMap<usize, Votes> {
-        &self.rows
+    /// Returns the votes on each input that agents report, did until they expired, or are expected to.
+    pub fn votes(&self) -> &BTreeMap<InputId, Votes> {
+        &self.votes
     }
 
-    /// Returns the number of entries that are stale or lack a quorum.
+    pub fn records(&self) -> &BTreeMap<Arc<str>, InputRecord> {
+        &self.records
+    }
+
+    /// Returns the number of inputs that are stale or lack a quorum.
     pub fn doubtful_count(&self) -> usize {
         self.doubtful_count
     }
@@ -148,11 +162,11 @@ impl Reports {
 
     /// Returns whether any agent reports any entry.
     pub fn has_values(&self) -> bool {
-        self.value_count > 0
+        !self.by_slot.is_empty()
     }
 
-    pub fn is_reported(&self, row: usize) -> bool {
-        self.agents_of(row).next().is_some()
+    pub fn is_reported(&self, id: &InputId) -> bool {
+        self.agents_of(id).next().is_some()
     }
 
     /// Checks that `update` edits no entry that agents report. O(edits log rows), or O(1) if
@@ -168,8 +182,9 @@ impl Reports {
         let mut reported = Vec::new();
         for (index, edit) in update.b().iter().enumerate() {
             let row = edit.position.row;
-            if self.is_reported(row) {
-                reported.push(ReportedEntry { edit: index, row, agents: self.listed_agents(row) });
+            let id = InputId::Entry(row);
+            if self.is_reported(&id) {
+                reported.push(ReportedEntry { edit: index, row, agents: self.listed_agents(&id) });
                 if reported.len() == MAX_LISTED_ERRORS {
                     break;
                 }
@@ -178,9 +193,9 @@ impl Reports {
         if reported.is_empty() { Ok(()) } else { Err(ReportError::Reported(reported)) }
     }
 
-    /// Returns the names of the first few agents that have a value for `row`, for an error.
-    fn listed_agents(&self, row: usize) -> Vec<String> {
-        let has_value = |slot: &AgentSlot| self.agents_of(row).any(|index| index == slot.index);
+    /// Returns the names of the first few agents that have a value for an input, for an error.
+    pub fn listed_agents(&self, id: &InputId) -> Vec<String> {
+        let has_value = |slot: &AgentSlot| self.agents_of(id).any(|index| index == slot.index);
         let agents = self.slots.iter().filter(|(_, slot)| has_value(slot));
         agents.take(MAX_LISTED_ERRORS).map(|(name, _)| name.clone()).collect()
     }
@@ -190,11 +205,11 @@ impl Reports {
     pub fn record(&mut self, report: &CostReport, votes: NewVotes, version: SystemVersion) {
         let index = self.slot_index(&report.agent);
         let mut values = self.slots.get(&report.agent).map_or(0, |slot| slot.values);
-        for (row, new) in votes.0 {
+        for (id, new) in votes.0 {
             let has_value =
                 |votes: &Option<Votes>| votes.iter().filter_map(|votes| votes.of(index)).count();
             values += has_value(&new);
-            values -= has_value(&self.replace_votes(row, new));
+            values -= has_value(&self.replace_votes(id, new));
         }
 
         if report.has_values() {
@@ -214,36 +229,60 @@ impl Reports {
         self.members.record(report);
     }
 
-    /// Sets the votes of `row`, and returns the earlier ones.
-    fn replace_votes(&mut self, row: usize, new: Option<Votes>) -> Option<Votes> {
-        let old = match new {
-            Some(new) => {
-                self.value_count += new.values.len();
-                self.doubtful_count += usize::from(new.is_doubtful());
-                self.rows.insert(row, new)
-            }
-            None => self.rows.remove(&row),
-        }?;
-        self.value_count -= old.values.len();
-        self.doubtful_count -= usize::from(old.is_doubtful());
-        Some(old)
+    /// Sets the votes on an input, and returns the earlier ones.
+    fn replace_votes(&mut self, id: InputId, new: Option<Votes>) -> Option<Votes> {
+        let old = self.votes.get(&id);
+        let slots = |votes: Option<&Votes>| {
+            BTreeSet::from_iter(
+                votes.iter().flat_map(|votes| &votes.values).map(|stored| stored.slot),
+            )
+        };
+        let old_slots = slots(old);
+        let new_slots = slots(new.as_ref());
+        for &slot in old_slots.difference(&new_slots) {
+            self.by_slot.remove(&(slot, id.clone()));
+        }
+        self.by_slot.extend(new_slots.difference(&old_slots).map(|&slot| (slot, id.clone())));
+
+        self.name_bytes += id.name_bytes() * (new_slots.len() + usize::from(new.is_some()));
+        self.name_bytes -= id.name_bytes() * (old_slots.len() + usize::from(old.is_some()));
+        self.doubtful_count += usize::from(new.as_ref().is_some_and(Votes::is_doubtful));
+        self.doubtful_count -= usize::from(old.is_some_and(Votes::is_doubtful));
+        match new {
+            Some(new) => self.votes.insert(id, new),
+            None => self.votes.remove(&id),
+        }
     }
 
-    /// Forgets that agents have reported `rows`, which have no values left and which a client has taken
+    /// Forgets that agents have reported `inputs`, which have no values left and which a client has taken
     /// over. Returns whether any of them had been reported.
-    pub fn release(&mut self, rows: impl IntoIterator<Item = usize>) -> bool {
-        rows.into_iter().filter_map(|row| self.replace_votes(row, None)).count() > 0
+    pub fn release(&mut self, inputs: impl IntoIterator<Item = InputId>) -> bool {
+        inputs.into_iter().filter_map(|id| self.replace_votes(id, None)).count() > 0
     }
 
-    /// Returns the slot index of each agent that has a value for `row`.
-    fn agents_of(&self, row: usize) -> impl Iterator<Item = u16> {
-        self.rows.get(&row).into_iter().flat_map(|votes| &votes.values).map(|stored| stored.slot)
+    /// Iterates over the slot index of each agent that has a value for an input.
+    fn agents_of(&self, id: &InputId) -> impl Iterator<Item = u16> + use<'_> {
+        self.votes.get(id).into_iter().flat_map(|votes| &votes.values).map(|stored| stored.slot)
     }
 
-    /// Returns whether valid reports for a system with `order` unknowns can produce this state.
-    /// O(values).
-    pub fn is_valid(&self, order: usize, max_name_bytes: usize) -> bool {
-        let Some(mut counts) = self.count_valid_values(order) else { return false };
+    /// Iterates over the inputs for which the agent with this `slot` has a value.
+    fn inputs_of(&self, slot: u16) -> impl Iterator<Item = &InputId> {
+        let from_slot = self.by_slot.range((slot, InputId::Entry(0))..);
+        from_slot.take_while(move |(owner, _)| *owner == slot).map(|(_, id)| id)
+    }
+
+    /// Returns whether valid reports for a system with `order` unknowns and this `network` can produce
+    /// this state. O(values log values).
+    pub fn is_valid(&self, order: usize, network: Option<&Network>, max_name_bytes: usize) -> bool {
+        let is_declared = |name: &str| network.is_some_and(|network| network.input(name).is_ok());
+        let exists = |id: &InputId| match id {
+            InputId::Entry(row) => *row < order,
+            InputId::Named(name) => is_declared(name),
+        };
+        if !self.votes.keys().all(exists) || !self.records.keys().all(|name| is_declared(name)) {
+            return false;
+        }
+        let Some(mut counts) = self.count_valid_values() else { return false };
 
         // Each slot states its number of values, and each value belongs to a slot.
         let are_slots_consistent =
@@ -256,15 +295,16 @@ impl Reports {
             && self.slots.keys().chain(self.latest.keys()).all(|name| name.len() <= max_name_bytes)
     }
 
-    /// Returns the number of values for each slot index, or `None` if a row or a value is invalid.
-    fn count_valid_values(&self, order: usize) -> Option<BTreeMap<u16, usize>> {
+    /// Returns the number of values for each slot index, or `None` if a value is invalid.
+    fn count_valid_values(&self) -> Option<BTreeMap<u16, usize>> {
         let mut counts = BTreeMap::new();
-        for (&row, Votes { values, decision }) in &self.rows {
+        for Votes { values, decision } in self.votes.values() {
             let total: f64 = values.iter().map(|stored| stored.value.abs()).sum();
             let is_decided = decision.map_or(!values.is_empty(), |decision| {
-                decision.value.abs() <= MAX_VALUE && usize::from(decision.fleet) <= MAX_AGENTS
+                decision.value.is_none_or(|value| value.abs() <= MAX_VALUE)
+                    && usize::from(decision.fleet) <= MAX_AGENTS
             });
-            if row >= order || !is_decided || total > MAX_VALUE {
+            if !is_decided || total > MAX_VALUE {
                 return None;
             }
 
@@ -282,13 +322,11 @@ impl Reports {
         Some(counts)
     }
 
-    /// Discards all reported values. The agents remain members. Each agent's latest timestamp is
+    /// Discards all values, for a new system with this `network`. The agents remain members. Each agent's latest timestamp is
     /// retained, so that a replayed report cannot restore its values.
-    pub fn clear_values(&mut self) {
-        self.rows.clear();
-        self.slots.clear();
-        self.value_count = 0;
-        self.doubtful_count = 0;
+    pub fn clear_values(&mut self, network: Option<&Network>) {
+        let Self { latest, members, .. } = std::mem::take(self);
+        *self = Self { latest, members, ..Self::for_network(network) };
         for latest in self.latest.values_mut() {
             latest.floor = latest.sent_at;
         }
@@ -302,8 +340,8 @@ impl Reports {
             return deviations;
         }
 
-        for votes in self.rows.values() {
-            let decided = votes.decision.map(|decision| decision.value);
+        for votes in self.votes.values() {
+            let decided = votes.decision.and_then(|decision| decision.value);
             let aggregate = decided.or_else(|| votes.aggregate(aggregation)).unwrap_or_default();
             for &StoredValue { slot, value, .. } in &votes.values {
                 let deviation = deviations.entry(slot).or_default();
@@ -316,7 +354,7 @@ impl Reports {
 
     /// Returns the number of values of all agents.
     pub fn value_count(&self) -> usize {
-        self.value_count
+        self.by_slot.len()
     }
 
     /// Returns the approximate memory used by the values that agents have reported, in bytes.

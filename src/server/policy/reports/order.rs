@@ -2,7 +2,7 @@
 //! another entry has a newer one.
 
 use super::membership::MAX_TRACKED_AGENTS;
-use super::{CostReport, ReportError, Reports, StoredValue};
+use super::{CostReport, InputId, ReportError, Reports, StoredValue};
 use crate::ids::SystemVersion;
 use crate::lateness::is_late;
 
@@ -43,9 +43,9 @@ impl Reports {
         }
 
         let slot = self.slots.get(&report.agent).map(|slot| slot.index);
-        let mark_of = |row: u32| Some(self.rows.get(&(row as usize))?.of(slot?)?.sent_at);
+        let mark_of = |id: InputId| Some(self.votes.get(&id)?.of(slot?)?.sent_at);
         if !report.withdraws && !precedes(latest.floor) {
-            report.retain_costs(|row| !mark_of(row).is_some_and(precedes));
+            report.retain_values(|id| !mark_of(id).is_some_and(precedes));
             if report.has_values() {
                 report.time_to_live = report.time_to_live.filter(|_| !is_overtaken);
                 return Ok(());

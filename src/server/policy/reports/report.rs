@@ -9,6 +9,7 @@ use weir_solver::Id;
 use weir_solver::advanced::MAX_VALUE;
 
 use super::error::{CostError, MAX_LISTED_ERRORS, ReportError};
+use super::inputs::InputId;
 use super::membership::{AgentState, MAX_AGENTS};
 use crate::ids::PublicKey;
 
@@ -25,7 +26,7 @@ pub const MAX_CLOCK_SKEW: Duration = Duration::from_secs(300);
 /// Stands for the row of an entry that was given by its label.
 const LABELED_ROW: u32 = u32::MAX;
 
-/// An agent's current values for some entries of `b`, or a change of its membership.
+/// An agent's current values for some inputs, or a change of its membership.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub struct CostReport {
     pub agent: String,
@@ -43,6 +44,9 @@ pub struct CostReport {
     /// The labels of the entries that were given by label, by their place in `costs`. The session
     /// fills in their rows.
     pub labels: BTreeMap<usize, String>,
+    /// The declared inputs that the agent reports.
+    #[serde(default)]
+    pub inputs: BTreeMap<String, f64>,
     /// The agent's own time to live from now on.
     pub time_to_live: Option<Duration>,
     /// The agent's measurement, in milliseconds. It is only displayed, and is not signed.
@@ -109,7 +113,17 @@ impl CostReport {
     }
 
     pub fn has_values(&self) -> bool {
-        !self.costs.is_empty()
+        self.value_count() > 0
+    }
+
+    pub fn value_count(&self) -> usize {
+        self.costs.len() + self.inputs.len()
+    }
+
+    /// Iterates over the entries of `b` and the declared inputs, with their values.
+    pub(super) fn values(&self) -> impl Iterator<Item = (InputId, f64)> {
+        let entries = self.costs.iter().map(|&(row, value)| (InputId::Entry(row as usize), value));
+        entries.chain(self.inputs.iter().map(|(name, value)| (InputId::named(name), *value)))
     }
 
     /// Returns the state of the agent after this report.
@@ -127,10 +141,12 @@ impl CostReport {
         self.next_state() == AgentState::Active && !matches!(self.action, Action::Silence { .. })
     }
 
-    /// Keeps only the values of the rows that pass `test`. Their labels are no longer needed.
-    pub(super) fn retain_costs(&mut self, test: impl Fn(u32) -> bool) {
-        if !self.costs.iter().all(|&(row, _)| test(row)) {
-            self.costs.retain(|&(row, _)| test(row));
+    /// Keeps only the values of the inputs that pass `test`. Their rows must have been filled in.
+    pub(super) fn retain_values(&mut self, test: impl Fn(InputId) -> bool) {
+        self.inputs.retain(|name, _| test(InputId::named(name)));
+        let count = self.costs.len();
+        self.costs.retain(|&(row, _)| test(InputId::Entry(row as usize)));
+        if self.costs.len() < count {
             self.labels.clear();
         }
     }
@@ -157,7 +173,10 @@ impl CostReport {
 
         bytes.extend(sent_at.unwrap_or(i64::MIN).to_le_bytes());
         bytes.extend(confidence.to_le_bytes());
-        let flags = u8::from(*withdraws) | (u8::from(time_to_live.is_some()) << 1);
+        let has_inputs = !self.inputs.is_empty();
+        let flags = u8::from(*withdraws)
+            | (u8::from(time_to_live.is_some()) << 1)
+            | (u8::from(has_inputs) << 2);
         bytes.push(flags);
         if let Some(time_to_live) = time_to_live {
             bytes.extend((time_to_live.as_millis() as u64).to_le_bytes());
@@ -173,6 +192,15 @@ impl CostReport {
         for label in labels.values() {
             bytes.extend((label.len() as u32).to_le_bytes());
             bytes.extend(label.as_bytes());
+        }
+
+        if has_inputs {
+            bytes.extend((self.inputs.len() as u32).to_le_bytes());
+        }
+        for (name, value) in &self.inputs {
+            bytes.extend((name.len() as u32).to_le_bytes());
+            bytes.extend(name.as_bytes());
+            bytes.extend(value.to_le_bytes());
         }
 
         bytes.extend(agent.as_bytes());

@@ -17,7 +17,7 @@ fn saved_values_are_valid_up_to_the_limit_of_earlier_versions() {
         for agent in 0..agents {
             record(&mut reports, &report(agent, vec![(0, value)]), SystemVersion(1));
         }
-        assert_eq!(reports.is_valid(1, 64), is_valid, "{agents} values of {value}");
+        assert_eq!(reports.is_valid(1, None, 64), is_valid, "{agents} values of {value}");
     }
 }
 
@@ -27,7 +27,8 @@ fn report(agent: usize, costs: Vec<(u32, f64)>) -> CostReport {
 }
 
 fn record(reports: &mut Reports, report: &CostReport, version: SystemVersion) {
-    let rules = VotingRules { aggregation: CostAggregation::Sum, time_to_live: None };
+    let rules =
+        VotingRules { aggregation: CostAggregation::Sum, time_to_live: None, min_reporters: None };
     let (_, votes) = reports.merge(report, rules);
     reports.record(report, votes, version);
 }
@@ -43,7 +44,8 @@ fn edits(
     aggregation: CostAggregation,
 ) -> Vec<(usize, f64)> {
     let time_to_live = Some(Duration::from_secs(10));
-    let (update, _) = reports.merge(report, VotingRules { aggregation, time_to_live });
+    let (update, _) =
+        reports.merge(report, VotingRules { aggregation, time_to_live, min_reporters: None });
     let b = update.b();
     let edits = b.iter().map(|edit| {
         let Change::Set(value) = edit.change else { unreachable!() };
@@ -121,7 +123,7 @@ fn aggregate_after(
     seconds: Range<i64>,
 ) -> Option<f64> {
     let time_to_live = Some(Duration::from_secs(10));
-    let rules = VotingRules { aggregation, time_to_live };
+    let rules = VotingRules { aggregation, time_to_live, min_reporters: None };
     let mut aggregate = None;
     for second in seconds {
         let now = second * 1_000_000;

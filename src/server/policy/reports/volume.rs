@@ -1,80 +1,133 @@
 //! How much a session stores for its agents, and how much a report adds to that.
 
-use super::{CostReport, Reports, StoredValue};
+use weir_solver::advanced::InputEdits;
 
-const VALUE_BYTES: usize = size_of::<StoredValue>();
-const ROW_BYTES: usize = 144;
+use super::{CostReport, InputId, Reports, StoredValue};
+
+/// The memory of a value, with its entry in the index by agent.
+const VALUE_BYTES: usize = size_of::<StoredValue>() + 48;
+/// The memory of the votes on an input, or of its record.
+const INPUT_BYTES: usize = 176;
 /// The memory of each of an agent's records: its slot, its latest report and its membership.
 const RECORD_BYTES: usize = 256;
 const RECORDS_PER_AGENT: usize = 3;
 
-/// An amount of reported values, with the approximate memory of those and of their agents.
+/// An amount of reported values, with the approximate memory of those, their inputs and their agents.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct ReportVolume {
     pub values: u64,
     pub bytes: u64,
 }
 
-impl ReportVolume {
-    fn new(values: usize, rows: usize, records: usize) -> Self {
-        let bytes = VALUE_BYTES * values + ROW_BYTES * rows + RECORD_BYTES * records;
-        Self { values: values as u64, bytes: bytes as u64 }
+#[derive(Default)]
+struct Counts {
+    values: usize,
+    inputs: usize,
+    records: usize,
+    name_bytes: usize,
+}
+
+impl Counts {
+    /// Counts one value for an input, the input itself, or both.
+    fn add(&mut self, id: &InputId, values: usize, inputs: usize) {
+        self.values += values;
+        self.inputs += inputs;
+        self.name_bytes += (values + inputs) * id.name_bytes();
     }
 
-    /// Returns the most that `report` can add to any session. O(1).
+    fn volume(self) -> ReportVolume {
+        let Self { values, inputs, records, name_bytes } = self;
+        let bytes =
+            VALUE_BYTES * values + INPUT_BYTES * inputs + RECORD_BYTES * records + name_bytes;
+        ReportVolume { values: values as u64, bytes: bytes as u64 }
+    }
+}
+
+impl ReportVolume {
+    /// Returns the most that `report` can add to any session. O(inputs).
     pub fn upper_bound(report: &CostReport) -> Self {
         if !report.may_grow() {
             return Self::default();
         }
-        Self::new(report.costs.len(), report.costs.len(), RECORDS_PER_AGENT)
+        let count = report.value_count();
+        let name_bytes = 2 * report.inputs.keys().map(String::len).sum::<usize>();
+        Counts { values: count, inputs: count, records: RECORDS_PER_AGENT, name_bytes }.volume()
     }
 }
 
 impl Reports {
     /// Returns what is stored.
     pub fn volume(&self) -> ReportVolume {
-        let members = self.members.active() + self.members.departed();
-        let records = self.slots.len() + self.latest.len() + members;
-        ReportVolume::new(self.value_count(), self.rows.len(), records)
+        let mut counts = self.value_counts();
+        counts.records += self.latest.len() + self.members.active() + self.members.departed();
+        counts.volume()
     }
 
     /// Returns what [`clear_values`](Self::clear_values) frees.
     pub fn value_volume(&self) -> ReportVolume {
-        ReportVolume::new(self.value_count(), self.rows.len(), self.slots.len())
+        self.value_counts().volume()
+    }
+
+    fn value_counts(&self) -> Counts {
+        Counts {
+            values: self.value_count(),
+            inputs: self.votes.len() + self.records.len(),
+            records: self.slots.len(),
+            name_bytes: self.name_bytes,
+        }
+    }
+
+    /// Returns the most that recording a client's `edits` adds. O(edits log inputs).
+    pub fn growth_by_edits(&self, edits: &InputEdits) -> ReportVolume {
+        let with_quorum = edits.add.iter().filter(|input| input.min_reporters.is_some());
+        // Such an input has both a record and votes.
+        let names = with_quorum.flat_map(|input| [&input.name; 2]);
+        let names = names.chain(edits.set.iter().map(|(name, _)| name));
+
+        let mut added = Counts::default();
+        for name in names.filter(|name| !self.records.contains_key(name.as_str())) {
+            added.inputs += 1;
+            added.name_bytes += name.len();
+        }
+        added.volume()
     }
 
     /// Returns what recording `report` adds, less what it withdraws. A departure adds nothing.
     ///
-    /// O(costs · agents); a withdrawal scans all rows.
+    /// O(agents) for each value that it has or withdraws.
     pub fn growth(&self, report: &CostReport) -> ReportVolume {
         if !report.may_grow() {
             return ReportVolume::default();
         }
         let agent = &report.agent;
-        let slot = self.slots.get(agent);
+        let slot = self.slots.get(agent).map(|slot| slot.index);
         let records = usize::from(report.has_values() && slot.is_none())
             + usize::from(report.sent_at.is_some() && !self.latest.contains_key(agent))
             + usize::from(self.members.state(agent).is_none());
 
-        let is_own = |index: u16| slot.is_some_and(|slot| slot.index == index);
-        let rows = || report.costs.iter().map(|(row, _)| *row as usize);
-        if !report.withdraws {
-            let values = rows().filter(|row| !self.agents_of(*row).any(is_own)).count();
-            let new_rows = rows().filter(|row| !self.rows.contains_key(row)).count();
-            return ReportVolume::new(values, new_rows, records);
-        }
-
-        // A row that has lost agents by expiry remains, to remember its quorum.
-        let is_only_own = |row: &usize| {
-            self.rows.get(row).is_none_or(|votes| {
+        // An input that has lost agents by expiry remains, to remember its quorum.
+        let is_freed = |id: &InputId| {
+            self.votes.get(id).is_some_and(|votes| {
                 votes.decision.is_none_or(|decision| decision.fleet <= 1)
-                    && matches!(votes.values[..], [only] if is_own(only.slot))
+                    && matches!(votes.values[..], [only] if Some(only.slot) == slot)
             })
         };
-        let freed_rows = self.rows.keys().copied().filter(is_only_own).count();
-        let freed = ReportVolume::new(slot.map_or(0, |slot| slot.values), freed_rows, 0);
-        let new_rows = rows().filter(is_only_own).count();
-        let added = ReportVolume::new(report.costs.len(), new_rows, records);
+        let mut freed = Counts::default();
+        for id in
+            slot.filter(|_| report.withdraws).into_iter().flat_map(|slot| self.inputs_of(slot))
+        {
+            freed.add(id, 1, usize::from(is_freed(id)));
+        }
+
+        let mut added = Counts { records, ..Counts::default() };
+        for (id, _) in report.values() {
+            let is_new_value =
+                report.withdraws || !self.agents_of(&id).any(|own| Some(own) == slot);
+            let is_new_input = !self.votes.contains_key(&id) || (report.withdraws && is_freed(&id));
+            added.add(&id, usize::from(is_new_value), usize::from(is_new_input));
+        }
+
+        let [added, freed] = [added, freed].map(Counts::volume);
         ReportVolume {
             values: added.values.saturating_sub(freed.values),
             bytes: added.bytes.saturating_sub(freed.bytes),
@@ -104,6 +157,12 @@ mod tests {
                 withdraws: rng.random_bool(0.5),
                 sent_at: (!costs.is_empty() && rng.random_bool(0.1)).then_some(version),
                 costs,
+                inputs: Vec::from_iter(
+                    ["a", "long name"].into_iter().filter(|_| rng.random_bool(0.2)),
+                )
+                .into_iter()
+                .map(|name| (name.to_owned(), 1.0))
+                .collect(),
                 ..CostReport::default()
             };
 

@@ -1,4 +1,4 @@
-//! [`Votes`]: the values that agents report for one entry of `b`, and the quorum that protects it.
+//! [`Votes`]: the values that agents report for one input, and the quorum that protects it.
 //!
 //! A median masks a minority of the values that it is given. After an outage, however, a faulty agent
 //! may be the only one that reports. An entry therefore remembers the size of its *fleet*, and with a
@@ -7,6 +7,8 @@
 //! 1. The entry keeps its value unless half of the fleet is active.
 //! 2. It moves only as far as more agents confirm than may be faulty. Of five agents, three may be
 //!    active, and two of those faulty, so the median of the three is not enough.
+//!
+//! An explicit `min_reporters` replaces the first rule, for every aggregation, and limits the second.
 //!
 //! The fleet counts agents that were alive at the same time, and not names. An agent that restarts under
 //! a new name would otherwise raise the quorum until the entry froze.
@@ -62,14 +64,22 @@ impl StoredValue {
 /// What an entry remembers of its last vote.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct Decision {
-    /// The value of the entry.
-    pub value: f64,
+    /// The value of the input, unless it has never had a quorum.
+    pub value: Option<f64>,
+    /// The timestamp, or else the arrival, of the latest report that has had a quorum.
+    pub time: Option<i64>,
     /// The number of agents that the entry last had.
     pub fleet: u16,
     /// Since when a quorum has been reporting without the rest of the fleet.
     pub reduced_since: Option<i64>,
     /// Whether the value is stale, or lacks a quorum.
     pub is_doubtful: bool,
+}
+
+impl Decision {
+    /// That of an input that waits for its first quorum.
+    pub(super) const AWAITED: Self =
+        Self { value: None, time: None, fleet: 0, reduced_since: None, is_doubtful: true };
 }
 
 /// The state of a reported entry. It survives the expiry of all of its agents.
@@ -90,6 +100,11 @@ impl Votes {
         self.decision.is_some_and(|decision| decision.is_doubtful)
     }
 
+    /// Returns whether no agent has reported the input yet.
+    pub(super) fn is_awaited(&self) -> bool {
+        self.values.is_empty() && self.decision == Some(Decision::AWAITED)
+    }
+
     /// Aggregates the values that count. Silence withdraws no part of a sum.
     pub(super) fn aggregate(&self, aggregation: CostAggregation) -> Option<f64> {
         let counts =
@@ -107,17 +122,24 @@ pub(super) struct Ballot {
     votes: Votes,
     decision: Decision,
     aggregation: CostAggregation,
+    /// An explicit quorum.
+    min_reporters: Option<usize>,
 }
 
 impl Ballot {
-    pub(super) fn new(votes: Votes, aggregation: CostAggregation) -> Self {
+    pub(super) fn new(
+        votes: Votes,
+        aggregation: CostAggregation,
+        min_reporters: Option<u16>,
+    ) -> Self {
         let decision = votes.decision.unwrap_or_else(|| Decision {
-            value: votes.aggregate(aggregation).unwrap_or_default(),
+            value: votes.aggregate(aggregation),
+            time: None,
             fleet: votes.values.len() as u16,
             reduced_since: None,
             is_doubtful: false,
         });
-        Self { votes, decision, aggregation }
+        Self { votes, decision, aggregation, min_reporters: min_reporters.map(usize::from) }
     }
 
     /// Replaces an agent's value, and counts the agents that are evidently alive beside it: those that
@@ -176,38 +198,53 @@ impl Ballot {
     /// Returns how many agents of the fleet may be faulty, or `None` if the rule masks none.
     fn tolerated(&self) -> Option<usize> {
         let fleet = usize::from(self.decision.fleet);
-        match self.aggregation {
-            CostAggregation::Median => Some(fleet.saturating_sub(1) / 2),
-            CostAggregation::TrimmedMean => Some(fleet / 3),
-            CostAggregation::WeightedAverage | CostAggregation::Sum | CostAggregation::Last => None,
-        }
+        let faulty = match self.aggregation {
+            CostAggregation::Median => fleet.saturating_sub(1) / 2,
+            CostAggregation::TrimmedMean => fleet / 3,
+            CostAggregation::WeightedAverage | CostAggregation::Sum | CostAggregation::Last => {
+                return None;
+            }
+        };
+        Some(self.min_reporters.map_or(faulty, |quorum| faulty.min(quorum.saturating_sub(1))))
     }
 
     fn has_quorum(&self) -> bool {
-        self.tolerated().is_none()
-            || 2 * self.votes.active().count() >= usize::from(self.decision.fleet)
+        let active = self.votes.active().count();
+        match (self.min_reporters, self.aggregation) {
+            // Silent parts count, and an empty sum is 0.
+            (Some(quorum), CostAggregation::Sum) => !(1..quorum).contains(&self.votes.values.len()),
+            (Some(quorum), _) => active >= quorum,
+            (None, _) => {
+                self.tolerated().is_none() || 2 * active >= usize::from(self.decision.fleet)
+            }
+        }
     }
 
-    /// Votes at the time `now`. Returns the new value of the entry, or `None` if it keeps its own.
-    pub(super) fn vote(&mut self, now: i64) -> Option<f64> {
+    /// Votes at the time `now`, after a value with this `time`, if any. Returns the new value of the input,
+    /// or `None` if it keeps its own.
+    pub(super) fn vote(&mut self, now: i64, time: Option<i64>) -> Option<f64> {
         self.shrink_fleet(now);
         let aggregate = self.votes.aggregate(self.aggregation).filter(|_| self.has_quorum())?;
-        self.decision.value = match self.tolerated() {
-            Some(faulty) => self.confirmed(aggregate, faulty),
+        let value = match self.tolerated() {
+            Some(faulty) => self.confirmed(aggregate, faulty)?,
             None => aggregate,
         };
-        Some(self.decision.value)
+        self.decision.value = Some(value);
+        self.decision.time = time.or(self.decision.time);
+        Some(value)
     }
 
     /// Returns the value that is closest to `aggregate` among those to which more than `faulty` agents
-    /// move the entry. There must be a quorum.
-    fn confirmed(&self, aggregate: f64, faulty: usize) -> f64 {
+    /// move the input. A first value needs a majority of honest agents. There must be a quorum.
+    fn confirmed(&self, aggregate: f64, faulty: usize) -> Option<f64> {
         let mut values = Vec::from_iter(self.votes.active().map(|stored| stored.value));
+        let Some(current) = self.decision.value else {
+            return (values.len() > 2 * faulty).then_some(aggregate);
+        };
         values.sort_by(f64::total_cmp);
-        let current = self.decision.value;
         let lowest = current.min(values[faulty]);
         let highest = current.max(values[values.len() - 1 - faulty]);
-        aggregate.clamp(lowest, highest)
+        Some(aggregate.clamp(lowest, highest))
     }
 
     fn shrink_fleet(&mut self, now: i64) {
@@ -246,7 +283,7 @@ impl Ballot {
         if !is_reduced || self.tolerated().is_none() {
             return false;
         }
-        let value = self.decision.value;
+        let Some(value) = self.decision.value else { return true };
         self.votes.aggregate(self.aggregation).is_some_and(|aggregate| {
             (aggregate - value).abs() > MAX_UNCONFIRMED_DEVIATION * aggregate.abs().max(value.abs())
         })

@@ -7,6 +7,7 @@ use serde_json::json;
 use weir_solver::{Assignments, Change, EdgeChange, Update};
 
 use crate::network::edges::{Edges, GroundedNode, name_after_ends};
+use crate::network::inputs::{Input, NamedValues, validate_inputs};
 use crate::network::outputs::{LimitUpdate, add_limits};
 use crate::parse::limits::MAX_EDITS;
 use crate::parse::{Findings, Numbers};
@@ -55,6 +56,15 @@ pub struct Edits<Header> {
     #[schemars(length(max = MAX_EDITS))]
     pub ground: Option<Vec<GroundedNode>>,
     pub add_edges: Option<Box<Edges>>,
+    /// Inputs to remove. This field and the next two are applied in this order.
+    #[schemars(length(max = MAX_EDITS))]
+    pub remove_inputs: Option<Vec<Name>>,
+    /// New inputs, and new definitions of existing ones.
+    #[schemars(length(max = MAX_EDITS))]
+    pub add_inputs: Option<Vec<Input>>,
+    /// New values of inputs, by name. With a `timestamp`, a value is skipped if its input has a
+    /// newer one, from any sender.
+    pub inputs: Option<NamedValues>,
 }
 
 /// Indices or labels of entries of `b`, and one value for each.
@@ -135,6 +145,7 @@ impl<Header> Edits<Header> {
         if array_edits <= max_edits {
             counts = self.add_values(&mut update);
             self.add_network_edits(&mut update, findings);
+            self.add_input_edits(&mut update, findings);
             update = self.add_assignments(update);
         }
         let edits = array_edits.max(update.len());
@@ -204,6 +215,18 @@ impl<Header> Edits<Header> {
         }
     }
 
+    fn add_input_edits(&mut self, update: &mut Update, findings: &mut Findings) {
+        for Name(name) in take_items(&mut self.remove_inputs) {
+            update.remove_input(name);
+        }
+        for input in validate_inputs(take_items(&mut self.add_inputs), "add_inputs", findings) {
+            update.add_input(input);
+        }
+        for (name, value) in self.inputs.take().unwrap_or_default().0 {
+            update.set_input(name, value);
+        }
+    }
+
     /// Adds `set_costs` and `set_matrix`, which stay flat unless they have labels.
     fn add_assignments(&mut self, mut update: Update) -> Update {
         let b = self.set_costs.as_deref().and_then(SparseVector::to_pairs);
@@ -249,7 +272,7 @@ impl SparseVector {
 }
 
 impl SparseMatrix {
-    fn check(&self, field: &str, findings: &mut Findings) -> usize {
+    pub(crate) fn check(&self, field: &str, findings: &mut Findings) -> usize {
         let length = self.values.0.len();
         let rows = self.rows.count();
         findings.check_length(format_args!("/{field}/cols"), self.cols.count(), rows, "row index");

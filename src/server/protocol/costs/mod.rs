@@ -129,7 +129,7 @@ impl BatchReader {
         match &mut read {
             Ok(update) => {
                 self.edits += update.delta.len()
-                    + update.report.as_ref().map_or(0, |report| report.costs.len());
+                    + update.report.as_ref().map_or(0, |report| report.value_count());
                 self.with_warnings += usize::from(!update.receipt.warnings.is_empty());
                 if self.with_warnings > MAX_UPDATES_WITH_WARNINGS {
                     update.receipt.warnings = vec![];

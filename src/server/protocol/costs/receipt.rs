@@ -94,12 +94,15 @@ impl Receipt {
             | NetworkField::RemoveEdges
             | NetworkField::RemoveNodes
             | NetworkField::AddNodes
+            | NetworkField::RemoveInputs
+            | NetworkField::AddInputs
             | NetworkField::NewGround => format!("/{}/{index}", error.field.as_str()),
             NetworkField::Labels | NetworkField::Ground | NetworkField::Edges | NetworkField::B => {
                 String::new()
             }
             // The edges are given as columns, so no pointer selects one of them.
             NetworkField::AddEdges => "/add_edges".to_owned(),
+            NetworkField::Inputs | NetworkField::InputValues => "/inputs".to_owned(),
             NetworkField::Selection => format!("/local_costs/indices/{index}"),
         };
 

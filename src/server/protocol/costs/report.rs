@@ -17,6 +17,7 @@ use crate::costs::edits::SparseVector;
 use crate::costs::update::{Time, parse_timestamp_micros, target_session};
 use crate::costs::{CostUpdate, Propagation, Receipt, Target};
 use crate::json::{FieldError, FieldErrors};
+use crate::network::inputs::NamedValues;
 use crate::parse::limits::{MAX_EDITS, MAX_NAME_BYTES};
 use crate::parse::{Findings, describe_string};
 use crate::problem::{Problem, ProblemKind};
@@ -29,14 +30,17 @@ pub(crate) const MAX_TIMESTAMP_MS: f64 = 9e12;
 const TIME_EXPECTED: &str =
     "milliseconds since the Unix epoch, or a timestamp such as 2026-01-31T12:00:00Z";
 
+const REPORTED_HINT: &str =
+    "send a `cost_report`, or have these agents send one with `\"withdraw\": true`";
+
 /// Returns the message that an agent signs to send `report` to `session`. O(costs).
 pub fn signed_bytes(session: SessionId, report: &CostReport) -> Vec<u8> {
     [b"weir cost report 1", &session.bits().to_be_bytes()[..], &report.signed_bytes()].concat()
 }
 
-/// An agent's current values for entries of `b`. The session merges the values of all agents.
+/// An agent's current values for entries of `b` and for inputs. The session merges the values of all agents.
 #[derive(Debug, Deserialize, JsonSchema)]
-#[schemars(extend("anyOf" = [{ "required": ["local_costs"] }, { "required": ["withdraw"] }]))]
+#[schemars(extend("anyOf" = [{ "required": ["local_costs"] }, { "required": ["inputs"] }, { "required": ["withdraw"] }]))]
 #[schemars(rename = "CostReport")]
 pub struct ReportBody {
     #[schemars(extend("const" = "cost_report"))]
@@ -53,6 +57,8 @@ pub struct ReportBody {
     pub timestamp: Option<Time>,
     /// Distinct entries of `b`, and the agent's values for them.
     pub local_costs: Option<SparseVector>,
+    /// The agent's values for declared inputs, by name.
+    pub inputs: Option<NamedValues>,
     /// Whether to withdraw all values that the agent has reported earlier. Without new values, the
     /// agent leaves the session.
     pub withdraw: Option<bool>,
@@ -108,6 +114,7 @@ impl ReportBody {
             confidence: self.computation_confidence.unwrap_or(1.0),
             network_latency: self.network_latency,
             time_to_live: self.time_to_live_ms.map(Duration::from),
+            inputs: self.inputs.unwrap_or_default().0,
             ..CostReport::default()
         };
 
@@ -128,8 +135,8 @@ impl ReportBody {
                     report.push(id, value);
                 }
             }
-        } else if !report.withdraws {
-            findings.reject("/local_costs", "`local_costs` or `withdraw`", "nothing");
+        } else if !report.withdraws && report.inputs.is_empty() {
+            findings.reject("/local_costs", "`local_costs`, `inputs` or `withdraw`", "nothing");
         }
         report
     }
@@ -246,14 +253,22 @@ impl Receipt {
             ReportError::Costs(errors) => {
                 self.problem(ProblemKind::InvalidCosts, errors.into_iter().map(cost_error))
             }
+            ReportError::ReportedInput { name, agents } => {
+                let found = format!("`{name}`, reported by {}", quote_names(&agents));
+                field_problem(
+                    ProblemKind::ReportedCosts,
+                    "inputs",
+                    "inputs that no agent reports",
+                    found,
+                )
+                .with_hint(REPORTED_HINT)
+            }
             ReportError::Reported(entries) => self
                 .problem(
                     ProblemKind::ReportedCosts,
                     entries.into_iter().map(|entry| self.reported_entry_error(entry)),
                 )
-                .with_hint(
-                    "send a `cost_report`, or have these agents send one with `\"withdraw\": true`",
-                ),
+                .with_hint(REPORTED_HINT),
         }
     }
 

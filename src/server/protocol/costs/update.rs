@@ -31,7 +31,8 @@ pub(crate) struct UpdateHeader {
     #[schemars(with = "Option<FeedName>")]
     pub feed: Option<String>,
     /// The time at which the update was sent, as an RFC 3339 string or milliseconds since the Unix
-    /// epoch. With `update_id`, it orders the values that the sender sets, and lets the server reject
+    /// epoch. It orders the values of `inputs`. With `update_id`, it also
+    /// orders the values that the sender sets, and lets the server reject
     /// a duplicate that arrives after the ID has been forgotten.
     pub timestamp: Option<Time>,
     /// The sender's name. Together with `sequence` or `update_id` it forms an idempotency key, so
@@ -114,7 +115,7 @@ impl UpdateBody {
         findings: &mut Findings,
     ) -> Option<CostUpdate> {
         let max_edits = if self.0.header.feed.is_some() { MAX_FEED_EDITS } else { MAX_EDITS };
-        let (header, delta, counts) = self.0.validate(max_edits, findings);
+        let (mut header, mut delta, counts) = self.0.validate(max_edits, findings);
         findings.warn_if_present("/computation_confidence", &header.computation_confidence);
 
         let propagation = match header.propagation_depth {
@@ -122,7 +123,11 @@ impl UpdateBody {
             _ => Propagation::ToOwner,
         };
         let target = header.target(url_session, findings);
-        let source = header.into_source(findings);
+        let sent_at = header.timestamp.take().and_then(|time| time.to_microseconds(findings));
+        if delta.input_edits().is_some_and(|edits| !edits.set.is_empty()) {
+            delta.input_edits_mut().time = sent_at;
+        }
+        let source = header.into_source(sent_at, findings);
         let target = target?;
 
         let mut receipt = Receipt {
@@ -137,6 +142,21 @@ impl UpdateBody {
             Target::Feed(feed) => receipt.feed = Some(feed.clone()),
         }
         Some(CostUpdate { target, delta, report: None, source, propagation, receipt })
+    }
+}
+
+impl Time {
+    /// Returns the microseconds since the Unix epoch.
+    fn to_microseconds(&self, findings: &mut Findings) -> Option<i64> {
+        match self {
+            Self::Milliseconds(milliseconds) => Some((1_000.0 * milliseconds) as i64),
+            Self::Text(text) => parse_timestamp_micros(text).or_else(|| {
+                // Without its timestamp, a late retry could be applied twice.
+                let expected = "a time such as 2026-01-31T12:00:00Z, or Unix milliseconds";
+                findings.reject("/timestamp", expected, describe_string(text));
+                None
+            }),
+        }
     }
 }
 
@@ -159,17 +179,7 @@ impl UpdateHeader {
         feed.map(Target::Feed)
     }
 
-    fn into_source(self, findings: &mut Findings) -> Option<UpdateSource> {
-        let sent_at = match self.timestamp {
-            None => None,
-            Some(Time::Milliseconds(milliseconds)) => Some((1_000.0 * milliseconds) as i64),
-            Some(Time::Text(text)) => parse_timestamp_micros(&text).or_else(|| {
-                // Without its timestamp, a late retry could be applied twice.
-                let expected = "a time such as 2026-01-31T12:00:00Z, or Unix milliseconds";
-                findings.reject("/timestamp", expected, describe_string(&text));
-                None
-            }),
-        };
+    fn into_source(self, sent_at: Option<i64>, findings: &mut Findings) -> Option<UpdateSource> {
         let source = idempotency_key(self.source_node, self.sequence, self.update_id, findings)?;
         // Sequence numbers are already ordered, so only IDs need a timestamp.
         let sent_at = sent_at.filter(|_| matches!(source.key, UpdateKey::Id(_)));

@@ -1,4 +1,5 @@
 //! The edges and the outputs of a network, as requests and responses describe them.
 
 pub mod edges;
+pub mod inputs;
 pub mod outputs;

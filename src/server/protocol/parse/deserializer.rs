@@ -284,6 +284,9 @@ impl<'de> de::Deserializer<'de> for Value<'_, 'de> {
         let Self { reader, rules, path, first } = self;
         let rules = rules.object.as_ref().filter(|_| first == Peek::Object);
         let rules = rules.ok_or(Stop::WrongType)?;
+        if let Some(rules) = &rules.values {
+            return visitor.visit_map(Entries::new(reader, rules, path));
+        }
         visitor.visit_map(Fields {
             reader,
             rules,
@@ -499,6 +502,43 @@ impl<'de> MapAccess<'de> for Fields<'_, 'de> {
         let first = self.reader.tokens.peek()?;
         self.non_null |= u64::from(first != Peek::Null) << position;
         self.reader.read(seed, rules, &Path::Field(self.path, name), first)
+    }
+}
+
+/// The entries of a map from names to values.
+struct Entries<'a, 'de> {
+    reader: &'a mut Reader<'de>,
+    rules: &'static Rules,
+    path: &'a Path<'a>,
+    /// The start of the latest name, for the location of an error.
+    current: Option<String>,
+}
+
+impl<'a, 'de> Entries<'a, 'de> {
+    fn new(reader: &'a mut Reader<'de>, rules: &'static Rules, path: &'a Path<'a>) -> Self {
+        Self { reader, rules, path, current: None }
+    }
+}
+
+impl<'de> MapAccess<'de> for Entries<'_, 'de> {
+    type Error = Stop;
+
+    fn next_key_seed<S: DeserializeSeed<'de>>(
+        &mut self,
+        seed: S,
+    ) -> Result<Option<S::Value>, Stop> {
+        let tokens = &mut self.reader.tokens;
+        let name =
+            if self.current.is_none() { tokens.known_object()? } else { tokens.next_key()? };
+        let Some(name) = name else { return Ok(None) };
+        self.current = Some(truncate(name));
+        seed.deserialize(StrDeserializer::new(name)).map(Some)
+    }
+
+    fn next_value_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Result<S::Value, Stop> {
+        let name = self.current.as_deref().expect("serde reads a key before its value");
+        let first = self.reader.tokens.peek()?;
+        self.reader.read(seed, self.rules, &Path::Field(self.path, name), first)
     }
 }
 

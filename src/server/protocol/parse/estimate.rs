@@ -84,6 +84,9 @@ impl<'a> Scanner<'a> {
         match (opening, rules) {
             (Opening::String, Rules { string: Some(_), .. }) => string_bytes(self.string()),
             (Opening::Array, Rules { array: Some(array), .. }) => self.items(array),
+            (Opening::Object, Rules { object: Some(ObjectRules { values: Some(_), .. }), .. }) => {
+                self.entries()
+            }
             (Opening::Object, Rules { object: Some(object), .. }) => {
                 let mut total = 0;
                 self.fields(object, |_, bytes| total += bytes);
@@ -112,6 +115,18 @@ impl<'a> Scanner<'a> {
             }
         }
         BYTES_PER_ARRAY + count.min(max_count) * item_bytes(&rules.items) + nested_bytes
+    }
+
+    /// Moves to the end of a map from names to numbers, and returns its memory.
+    fn entries(&mut self) -> u64 {
+        let mut total = BYTES_PER_ARRAY;
+        while let (_, Some(opening)) = self.advance() {
+            match opening {
+                Opening::String => total += BYTES_PER_ITEM + string_bytes(self.string()),
+                Opening::Array | Opening::Object => self.skip(opening),
+            }
+        }
+        total
     }
 
     /// Moves to the end of an object, and passes the name and the memory of its fields to `visit`.

@@ -63,6 +63,8 @@ pub(crate) struct ObjectRules {
     /// The fields of which at least one must not be `null`, unless there are none.
     pub alternatives: u64,
     pub unknown_fields: UnknownFields,
+    /// For a map from names to values, the rules of each value. It has no `fields`.
+    pub values: Option<Box<Rules>>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -213,7 +215,9 @@ impl ObjectRules {
             Some(true) => UnknownFields::Ignore,
             Some(false) | None => UnknownFields::Reject,
         };
-        let mut rules = Self { fields, required: 0, alternatives: 0, unknown_fields };
+        let values = Some(&schema["additionalProperties"]).filter(|values| values.is_object());
+        let values = values.map(|values| Box::new(Rules::new(values)));
+        let mut rules = Self { fields, required: 0, alternatives: 0, unknown_fields, values };
         assert!(rules.fields.len() <= u64::BITS as usize, "a request has at most 64 fields");
         rules.required = rules.required_by(schema);
         for choice in one_or_more(&schema["anyOf"]) {

@@ -216,6 +216,7 @@ impl From<&NetworkError> for Problem {
             NetworkField::B => format!("/vector/{index}"),
             NetworkField::Ground => format!("/ground/{index}"),
             NetworkField::Outputs => format!("/outputs/{index}"),
+            NetworkField::Inputs => format!("/inputs/{index}"),
             // The edges are given as columns, so no pointer selects one of them.
             NetworkField::Edges => {
                 let problem =
@@ -232,6 +233,9 @@ impl From<&NetworkError> for Problem {
             | NetworkField::NewGround
             | NetworkField::AddEdges
             | NetworkField::LimitEdits
+            | NetworkField::RemoveInputs
+            | NetworkField::AddInputs
+            | NetworkField::InputValues
             | NetworkField::Selection => {
                 let problem =
                     Self::from_network_error(ProblemKind::InvalidRequest, String::new(), error);

@@ -6,13 +6,15 @@ use serde_json::{Value, json};
 use weir_policy::cost_merge::CostAggregation;
 use weir_policy::ids::{FeedName, SessionName};
 use weir_solver::advanced::Diagnosis;
-use weir_solver::{MethodName, Network, NetworkDefinition};
+use weir_solver::{Error, MethodName, Network, NetworkDefinition};
 
 use super::SolveRequest;
 use crate::feeds::MAX_FEEDS_PER_SESSION;
 use crate::json::schema::non_null;
 use crate::network::edges::{Edges, GroundedNode, name_after_position};
+use crate::network::inputs::{Input, validate_inputs};
 use crate::network::outputs::{Output, validate_outputs};
+use crate::parse::limits::MAX_EDITS;
 use crate::parse::{Findings, Numbers};
 use crate::problem::{Problem, ProblemKind};
 use crate::solve::matrix::{Matrix, MatrixRequest, Vector};
@@ -43,6 +45,9 @@ pub struct SolveBody {
     /// Named linear functions of `x`, in addition to the flows on `edges`.
     #[schemars(length(max = Network::MAX_OUTPUTS))]
     pub outputs: Option<Vec<Output>>,
+    /// Named numbers on which the system depends. `matrix`, `edges` and `vector` do not include them.
+    #[schemars(length(max = MAX_EDITS))]
+    pub inputs: Option<Vec<Input>>,
     pub method: Option<MethodName>,
     pub options: Option<Options>,
     pub initial_guess: Option<Vector>,
@@ -101,6 +106,8 @@ impl SolveBody {
             edges,
             ground: self.ground.into_iter().flatten().map(Into::into).collect(),
             outputs: validate_outputs(self.outputs.unwrap_or_default(), findings),
+            inputs: validate_inputs(self.inputs.unwrap_or_default(), "inputs", findings),
+            own_values: vec![],
             b,
         };
 
@@ -150,6 +157,7 @@ impl ParsedSystem {
         };
         let vector = std::mem::take(&mut definition.b);
         let has_network = definition.labels.is_some()
+            || !definition.inputs.is_empty()
             || !definition.outputs.is_empty()
             || !definition.ground.is_empty();
         let network = has_network.then(|| build_network(definition)).transpose()?;
@@ -162,8 +170,12 @@ impl ParsedSystem {
 /// # Errors
 /// Locates the invalid item in a solve request.
 pub fn build_network(definition: NetworkDefinition) -> Result<Network, Problem> {
-    Network::restore(definition).map_err(|error| match error.diagnosis() {
+    Network::restore(definition).map_err(|error| invalid_network(&error))
+}
+
+pub(super) fn invalid_network(error: &Error) -> Problem {
+    match error.diagnosis() {
         Diagnosis::Network(error) => error.into(),
         _ => Problem::new(ProblemKind::InvalidSystem, error.to_string()),
-    })
+    }
 }

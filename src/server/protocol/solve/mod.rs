@@ -133,15 +133,19 @@ impl SolveRequest {
             cols,
             arrays,
             vector,
-            network,
+            mut network,
             initial_guess,
             options,
             stream,
             warnings,
             pointers,
         } = self;
-        let system = LinearSystem::assemble(rows, cols, arrays, vector)
+        let mut system = LinearSystem::assemble(rows, cols, arrays, vector)
             .map_err(|errors| invalid_system(&pointers, errors))?;
+        if let Some(network) = &mut network {
+            system =
+                network.include_inputs(system).map_err(|error| body::invalid_network(&error))?;
+        }
         Ok(PreparedSolve { system, network, initial_guess, options, stream, warnings })
     }
 }

@@ -8,6 +8,7 @@ use serde::Deserialize;
 use weir_policy::cost_merge::CostAggregation;
 use weir_policy::ids::{FeedName, FeedPosition, SessionName};
 use weir_policy::publish_interval::UpdateEvery;
+use weir_policy::reports::membership::MAX_AGENTS;
 use weir_solver::advanced::PartialXLimit;
 use weir_solver::{MethodName, PreconditionerName, Sweep};
 
@@ -105,6 +106,10 @@ pub struct Options {
     /// Time of silence after which an agent expires and its values are withdrawn, in milliseconds.
     /// An agent can set its own. By default, agents do not expire, but are marked as `silent`.
     pub agent_time_to_live_ms: Option<TimeToLive>,
+    /// How many active agents must report an input or an entry of `b` before it follows them. An input
+    /// can set its own. By default, a median or a trimmed mean needs half of the agents that it last had.
+    #[schemars(range(min = 1, max = MAX_AGENTS))]
+    pub min_reporters: Option<u32>,
     /// Whether the session stays open after it is solved, and accepts updates.
     #[schemars(extend("default" = defaults().stream.live))]
     pub live: Option<bool>,
@@ -198,6 +203,7 @@ impl Options {
         set(&mut stream.cost_aggregation, self.cost_aggregation.map(Some));
         let agent_time_to_live = self.agent_time_to_live_ms.map(Duration::from);
         set(&mut stream.agent_time_to_live, agent_time_to_live.map(Some));
+        set(&mut stream.min_reporters, self.min_reporters.map(|count| Some(count as u16)));
         set(&mut stream.swarm_enabled, self.swarm_enabled);
         set(&mut stream.swarm_agreement, self.swarm_agreement.map(Some));
         set(&mut stream.verification_enabled, self.verification_enabled);

@@ -51,6 +51,8 @@ pub struct StreamOptions {
     pub cost_aggregation: Option<CostAggregation>,
     /// Time of silence after which an agent expires, unless it has its own. `None` means never.
     pub agent_time_to_live: Option<Duration>,
+    /// The quorum of the inputs that have none of their own.
+    pub min_reporters: Option<u16>,
     /// Whether validators certify the session's solutions. Implies `live`.
     pub swarm_enabled: bool,
     /// Fraction of validators that must confirm a solution for it to be signaled as converged, in
@@ -81,6 +83,7 @@ impl Default for StreamOptions {
             feeds: vec![],
             cost_aggregation: None,
             agent_time_to_live: None,
+            min_reporters: None,
             swarm_enabled: false,
             swarm_agreement: None,
             verification_enabled: true,
@@ -95,7 +98,11 @@ impl StreamOptions {
     }
 
     pub fn voting_rules(&self) -> VotingRules {
-        VotingRules { aggregation: self.aggregation(), time_to_live: self.agent_time_to_live }
+        VotingRules {
+            aggregation: self.aggregation(),
+            time_to_live: self.agent_time_to_live,
+            min_reporters: self.min_reporters,
+        }
     }
 
     /// Returns the part of `x` that the subscriber that sent these options receives.

@@ -117,7 +117,9 @@ impl Solve {
     fn shrinks(&self, content: &UpdateContent) -> bool {
         match content {
             UpdateContent::Edits(update) => update.network_edits().is_some_and(|edits| {
-                !edits.removed_nodes().is_empty() || !edits.structure.remove_edges.is_empty()
+                !edits.removed_nodes().is_empty()
+                    || !edits.structure.remove_edges.is_empty()
+                    || !edits.inputs.remove.is_empty()
             }),
             UpdateContent::Report(report) => report.withdraws,
             UpdateContent::Replacement(replacement) => {
@@ -131,10 +133,11 @@ impl Solve {
         self.system_size() + SessionSize::of_reports(self.reports.value_volume())
     }
 
-    /// Returns the size of the nodes, edges and outputs that `update` adds.
+    /// Returns the size of the nodes, edges, inputs and outputs that `update` adds.
     fn network_additions(&self, update: &Update) -> SessionSize {
         update.network_edits().map_or_else(SessionSize::default, |edits| {
             SessionSize::of_network_edits(edits, self.new_positions(edits))
+                + SessionSize::of_reports(self.reports.growth_by_edits(&edits.inputs))
         })
     }
 

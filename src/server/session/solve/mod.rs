@@ -6,6 +6,7 @@
 mod correction;
 mod estimates;
 mod growth;
+mod inputs;
 mod memory;
 mod publish;
 mod quantum;
@@ -31,6 +32,7 @@ pub use replacement::{Replacement, ReplacementError};
 use report::LastPublished;
 pub use report::{LiveReport, QuantumReport, Report, StateReport};
 pub use sourced_update::{SourcedUpdate, UpdateContent};
+pub(crate) use updates::Arrival;
 use updates::UpdateBatch;
 use weir_policy::idempotency::IdempotencyTable;
 use weir_policy::ids::{SessionId, SystemVersion};
@@ -122,9 +124,9 @@ impl Solve {
             memory: MemoryBudget::default(),
             outdates_log: false,
             requested_options: solver.options().clone(),
+            reports: Reports::for_network(solver.network()),
             solver,
             accepted: IdempotencyTable::default(),
-            reports: Reports::default(),
             stored: Weak::new(),
             verifies_result: false,
             outlives_failures: false,

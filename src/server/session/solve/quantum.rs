@@ -85,7 +85,12 @@ impl Default for AgentRules {
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub enum UpdateVerdict {
     /// The update was applied and produced this version.
-    Accepted { system_version: SystemVersion },
+    Accepted {
+        system_version: SystemVersion,
+        /// The number of its values that were skipped, because there are newer ones.
+        #[serde(default)]
+        superseded: usize,
+    },
     /// The update had already been applied, as this version.
     Duplicate { system_version: SystemVersion },
     /// The update is invalid and was not applied.

@@ -108,7 +108,7 @@ impl Solve {
         }
 
         // The reported values were for the old `b`, whose rows may now mean something else.
-        self.reports.clear_values();
+        self.reports.clear_values(self.solver.network());
         self.accepted.assignments = AssignmentOrder::default();
         self.measure_size();
         self.changes.resize(self.solver.order());

@@ -107,7 +107,8 @@ impl SourcedUpdate {
             UpdateContent::Edits(update) => update.len() + network_edit_bytes(update) / EDIT_BYTES,
             UpdateContent::Report(report) => {
                 let labels = report.labels.values().map(|label| 1 + label.len() / EDIT_BYTES);
-                report.costs.len() + labels.sum::<usize>()
+                let names = report.inputs.keys().map(|name| 2 + name.len() / EDIT_BYTES);
+                report.costs.len() + labels.chain(names).sum::<usize>()
             }
             UpdateContent::Replacement(_) => 0,
         }

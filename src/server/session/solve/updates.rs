@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use weir_policy::admission::Overload;
 use weir_policy::idempotency::{Content, KeyStatus};
-use weir_policy::ids::{SystemVersion, UpdateSource};
+use weir_policy::ids::UpdateSource;
 use weir_policy::reports::CostReport;
 use weir_policy::reports::membership::AgentState;
 use weir_policy::scheduling::QuantumBudget;
@@ -15,8 +15,8 @@ use weir_protocol::stream::frame::AgentChanged;
 use weir_protocol::values::timestamp::Timestamp;
 use weir_runtime::moment::Moment;
 use weir_runtime::stopwatch::Stopwatch;
+use weir_solver::Update;
 use weir_solver::advanced::{Applied, Diagnosis, NoSuggestions, SolverExt, UpdateStats, Work};
-use weir_solver::{Id, NetworkError, NetworkField, Update};
 
 use crate::solve::growth::rejection;
 use crate::solve::memory::Shortage;
@@ -46,6 +46,23 @@ pub(super) struct UpdateBatch {
     has_suggested: bool,
     /// Why an update from a feed must be sent again later. So must the feed's updates after it.
     feed_deferral: Option<Overload>,
+}
+
+/// When and how a client's edits have reached the session.
+#[derive(Clone, Copy)]
+pub(crate) struct Arrival {
+    pub now: Moment,
+    pub wall_time: Timestamp,
+    pub is_from_feed: bool,
+}
+
+/// An update that has been applied.
+pub(crate) struct Committed {
+    record: UpdateRecord,
+    /// The positions whose nodes it has changed.
+    nodes: Vec<u32>,
+    /// The number of its values that were skipped, because there are newer ones.
+    superseded: usize,
 }
 
 impl UpdateBatch {
@@ -108,10 +125,8 @@ impl Solve {
 
             batch.has_suggested |=
                 matches!(&result, Err(UpdateVerdict::Network(error)) if error.is_unknown_name);
-            batch.verdicts.push(match result {
-                Ok(system_version) => UpdateVerdict::Accepted { system_version },
-                Err(verdict) => verdict,
-            });
+            let (Ok(verdict) | Err(verdict)) = result;
+            batch.verdicts.push(verdict);
 
             stopwatch.lap(work);
             if batch.remaining.len() > 0 && budget.is_exhausted(stopwatch.elapsed(), false) {
@@ -128,37 +143,39 @@ impl Solve {
         true
     }
 
-    /// Applies one update of `batch`, and returns its version. Adds the cost of building a new
-    /// solver to `work`. If the update is a duplicate or is rejected, the error is its verdict.
+    /// Applies one update of `batch`, and returns its verdict. Adds the cost of building a new
+    /// solver to `work`. A duplicate or a rejection is an error.
     fn apply_update(
         &mut self,
         update: SourcedUpdate,
         batch: &mut UpdateBatch,
         work: &mut Work,
-    ) -> Result<SystemVersion, UpdateVerdict> {
+    ) -> Result<UpdateVerdict, UpdateVerdict> {
         let SourcedUpdate { content, source, is_from_feed, .. } = update;
         let QuantumInput { now, agents, recording, .. } = batch.input;
         let order = self.solver.order();
 
-        let (record, nodes) = match content {
-            UpdateContent::Edits(update) => {
-                self.apply_edits(update, source, now, (!is_from_feed).then_some(agents.now))?
-            }
+        let Committed { record, nodes, superseded } = match content {
+            UpdateContent::Edits(update) => self.apply_edits(
+                update,
+                source,
+                Arrival { now, wall_time: agents.now, is_from_feed },
+            )?,
             UpdateContent::Report(report) => {
                 let previous_state = self.members().state(&report.agent);
-                let has_values = !report.costs.is_empty();
-                let (record, nodes) = self.apply_report(report, source, agents)?;
+                let has_values = report.has_values();
+                let committed = self.apply_report(report, source, agents)?;
                 batch.agent_reports += u64::from(has_values);
-                if let Some(report) = &record.report {
+                if let Some(report) = &committed.record.report {
                     batch.reports.extend(self.agent_change(&report.agent, previous_state));
                 }
-                (record, nodes)
+                committed
             }
             UpdateContent::Replacement(replacement) => {
                 *work += replacement.work();
-                let version = self.replace(*replacement, source, now)?;
+                let system_version = self.replace(*replacement, source, now)?;
                 batch.is_replaced = true;
-                return Ok(version);
+                return Ok(UpdateVerdict::Accepted { system_version, superseded: 0 });
             }
         };
 
@@ -171,12 +188,12 @@ impl Solve {
         self.changes.relabel(&nodes);
         batch.nodes.extend(nodes);
 
-        let version = record.version;
+        let system_version = record.version;
         self.observe(&record);
         if recording.updates {
             batch.records.push(record);
         }
-        Ok(version)
+        Ok(UpdateVerdict::Accepted { system_version, superseded })
     }
 
     /// Shows an applied update to the simulation, if there is one.
@@ -209,58 +226,48 @@ impl Solve {
         Work { nonzeros: ANALYSIS_PASSES * self.copy_work(), flops: 0 }
     }
 
-    /// Checks and applies a client's edits. Returns the same as [`Self::commit`].
-    ///
-    /// With a `wall_time`, the values that the sender has superseded are skipped. An update from a
-    /// feed has none: all followers must apply the same edits, in the order of the feed.
+    /// Checks and applies a client's edits, except for the values that newer ones have superseded.
     pub(crate) fn apply_edits(
         &mut self,
-        mut update: Arc<Update>,
+        sent: Arc<Update>,
         source: Option<UpdateSource>,
-        now: Moment,
-        wall_time: Option<Timestamp>,
-    ) -> Result<(UpdateRecord, Vec<u32>), UpdateVerdict> {
+        arrival: Arrival,
+    ) -> Result<Committed, UpdateVerdict> {
         self.go_live();
-        self.check_key(&*update, source.as_ref(), now)?;
+        self.check_key(&*sent, source.as_ref(), arrival.now)?;
 
-        let mut sent_digest = None;
-        if let Some((source, wall_time)) = source.as_ref().zip(wall_time) {
-            let time = wall_time.unix_microseconds;
-            let remaining = self.accepted.without_superseded(&update, source, time);
-            if let Some(remaining) = remaining.map_err(UpdateVerdict::TooOld)? {
-                sent_digest = Some(update.digest());
-                update = Arc::new(remaining);
-            }
-        }
+        let time = arrival.wall_time.unix_microseconds;
+        // All followers of a feed must apply the same edits, whichever of its keys they remember.
+        let ordered = source.as_ref().filter(|_| !arrival.is_from_feed);
+        let remaining = ordered.map(|source| self.accepted.without_superseded(&sent, source, time));
+        let remaining = remaining.transpose().map_err(UpdateVerdict::TooOld)?.flatten();
+        let remaining =
+            self.without_late_inputs(remaining.as_ref().unwrap_or(&sent), time)?.or(remaining);
+
+        let superseded = remaining.as_ref().map_or(0, |remaining| sent.len() - remaining.len());
+        let sent_digest = (remaining.is_some() && source.is_some()).then(|| sent.digest());
+        let update = remaining.map_or(sent, Arc::new);
 
         self.check_unreported(&update)?;
         self.reserve_for_update(&update)?;
-        let (record, nodes) = self.commit(update, source, sent_digest)?;
-        self.release_entries(&record.delta, &nodes);
-        Ok((record, nodes))
-    }
-
-    /// Forgets the votes on the entries that `update` has edited, and on the changed `nodes`. Their
-    /// agents have expired, and the entries would otherwise remain doubtful.
-    fn release_entries(&mut self, update: &Update, nodes: &[u32]) {
-        if self.reports.rows().is_empty() {
-            return;
+        let mut committed = self.commit(update, source, sent_digest)?;
+        self.release_entries(&committed.record.delta, &committed.nodes);
+        if let Some(edits) = committed.record.delta.input_edits() {
+            self.reports.record_edits(edits, time);
+            committed.record.inputs_edited_at = Some(time);
         }
-        let indexed = self.solver.network().map(|network| network.index_edits(update));
-        let edits = indexed.as_deref().unwrap_or(update).b();
-        let rows = edits.iter().map(|edit| edit.position.row);
-        self.outdates_log |=
-            self.reports.release(rows.chain(nodes.iter().map(|&node| node as usize)));
+        Ok(Committed { superseded, ..committed })
     }
 
-    /// Merges an agent's report into `b`. Returns the same as [`Self::commit`].
+    /// Merges an agent's report into its inputs.
     fn apply_report(
         &mut self,
         mut report: Box<CostReport>,
         source: Option<UpdateSource>,
         agents: AgentRules,
-    ) -> Result<(UpdateRecord, Vec<u32>), UpdateVerdict> {
+    ) -> Result<Committed, UpdateVerdict> {
         self.go_live();
+        let sent_values = report.value_count();
         self.check_report(&mut report, agents)?;
         // A departure frees space, so it must succeed over the quota too.
         if report.may_grow() {
@@ -269,19 +276,20 @@ impl Solve {
 
         // A merged report is valid by itself, but the offsets of edges can take it out of range.
         let (update, votes) = self.reports.merge(&report, agents.voting);
-        let (record, nodes) = self.commit(Arc::new(update), source, None)?;
-        self.reports.record(&report, votes, record.version);
-        Ok((UpdateRecord { report: Some(report), ..record }, nodes))
+        let mut committed = self.commit(Arc::new(update), source, None)?;
+        self.reports.record(&report, votes, committed.record.version);
+        committed.superseded = sent_values - report.value_count();
+        committed.record.report = Some(report);
+        Ok(committed)
     }
 
-    /// Applies `update` to the solver, and remembers its idempotency key. Returns its record for
-    /// the log, and the positions whose nodes it has changed.
+    /// Applies `update` to the solver, and remembers its idempotency key.
     fn commit(
         &mut self,
         update: Arc<Update>,
         source: Option<UpdateSource>,
         sent_digest: Option<u64>,
-    ) -> Result<(UpdateRecord, Vec<u32>), UpdateVerdict> {
+    ) -> Result<Committed, UpdateVerdict> {
         let (translated, nodes) = match self.solver.apply_and_translate(&update) {
             Ok(Applied { edits: Cow::Owned(plain), nodes }) => (Some(plain), nodes),
             Ok(Applied { edits: Cow::Borrowed(_), nodes }) => (None, nodes),
@@ -295,50 +303,19 @@ impl Solve {
         };
 
         let version = self.system_version();
-        let record =
-            UpdateRecord { delta: update, translated, report: None, source, sent_digest, version };
+        let record = UpdateRecord {
+            delta: update,
+            translated,
+            report: None,
+            source,
+            sent_digest,
+            inputs_edited_at: None,
+            version,
+        };
         if let Some(source) = record.source.clone() {
             self.accepted.insert_update(source, record.applied(), &record.delta);
         }
-        Ok((record, nodes))
-    }
-
-    /// Checks that `update` neither edits nor removes an entry of `b` that agents report.
-    fn check_unreported(&self, update: &Update) -> Result<(), UpdateVerdict> {
-        let Some(network) = self.solver.network().filter(|_| self.reports.has_values()) else {
-            return self.reports.check_update(update).map_err(UpdateVerdict::Report);
-        };
-        let _guard = NoSuggestions::begin();
-        for (index, id) in
-            update.network_edits().iter().flat_map(|edits| edits.removed_nodes()).enumerate()
-        {
-            if network.unknown(id).is_ok_and(|row| self.reports.is_reported(row)) {
-                let error =
-                    NetworkError::new("a node whose reports are withdrawn", format!("`{id}`"));
-                return Err(UpdateVerdict::Network(
-                    error.at(NetworkField::RemoveNodes, index).into(),
-                ));
-            }
-        }
-        self.reports.check_update(&network.index_edits(update)).map_err(UpdateVerdict::Report)
-    }
-
-    /// Fills in the rows of a report's labels, and checks that no row is vacant.
-    fn locate_report(&self, report: &mut CostReport) -> Result<(), NetworkError> {
-        for (place, (row, _)) in report.costs.iter_mut().enumerate() {
-            let found = match (self.solver.network(), report.labels.get(&place)) {
-                (Some(network), Some(label)) => network.unknown(&label.as_str().into()),
-                (None, Some(_)) => {
-                    Err(NetworkError::new("an index (there are no labels)", "a label"))
-                }
-                (Some(network), None) if (*row as usize) < network.order() => {
-                    network.unknown(&Id::Index(*row as usize))
-                }
-                (_, None) => continue,
-            };
-            *row = found.map_err(|error| error.at(NetworkField::Selection, place))? as u32;
-        }
-        Ok(())
+        Ok(Committed { record, nodes, superseded: 0 })
     }
 
     /// Checks that an update has not been applied before, and reserves capacity for its idempotency
@@ -379,7 +356,8 @@ impl Solve {
         rules: AgentRules,
     ) -> Result<(), UpdateVerdict> {
         report.received_at = rules.now.unix_microseconds;
-        self.locate_report(report).map_err(|error| UpdateVerdict::Network(error.into()))?;
+        let located = self.locate_report(report).and_then(|()| self.check_reported_inputs(report));
+        located.map_err(|error| UpdateVerdict::Network(error.into()))?;
         let applied_version = self
             .reports
             .check(report, self.solver.order(), rules.max_agents)

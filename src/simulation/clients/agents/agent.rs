@@ -127,7 +127,7 @@ impl Agent<'_> {
 
             match verdict {
                 Some(
-                    UpdateVerdict::Accepted { system_version }
+                    UpdateVerdict::Accepted { system_version, .. }
                     | UpdateVerdict::Duplicate { system_version },
                 ) => {
                     log(&format!("report applied at version {}", system_version.0));

@@ -68,7 +68,7 @@ impl CostSender {
         response: &UpdateVerdicts,
     ) {
         let accepted = response.verdicts.iter().find_map(|verdict| match verdict {
-            UpdateVerdict::Accepted { system_version } => Some(*system_version),
+            UpdateVerdict::Accepted { system_version, .. } => Some(*system_version),
             _ => None,
         });
         let Some(version) = accepted else {

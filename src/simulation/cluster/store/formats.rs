@@ -54,6 +54,10 @@ impl Contents {
 fn uses(feature: Feature, session: SessionId, entry: &SessionEntry) -> bool {
     SessionRecord::from_bytes(session, &entry.checkpoint).is_ok_and(|record| match feature {
         Feature::Networks => record.checkpoint.network.is_some(),
+        Feature::Inputs => {
+            record.stream.min_reporters.is_some()
+                || record.checkpoint.network.is_some_and(|network| network.has_inputs())
+        }
     })
 }
 

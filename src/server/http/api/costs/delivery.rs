@@ -141,7 +141,7 @@ pub(crate) fn session_outcome(
 ) -> CostOutcome {
     let reject = |problem| CostOutcome::Rejected(Box::new(problem));
     match verdict {
-        Some(UpdateVerdict::Accepted { system_version }) => {
+        Some(UpdateVerdict::Accepted { system_version, .. }) => {
             CostOutcome::Accepted(system_version, persistence)
         }
         Some(UpdateVerdict::Duplicate { system_version }) => {

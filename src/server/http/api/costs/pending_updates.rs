@@ -400,7 +400,8 @@ mod tests {
                 .position(|request| request.0 == session)
                 .expect("the session has a pending batch");
             let (_, count, sender) = self.requests.remove(index);
-            let accepted = UpdateVerdict::Accepted { system_version: SystemVersion(1) };
+            let accepted =
+                UpdateVerdict::Accepted { system_version: SystemVersion(1), superseded: 0 };
             let verdicts = UpdateVerdicts { verdicts: vec![accepted; count], persistence: None };
             sender.send(Ok(verdicts)).expect("the receiver is alive");
         }

@@ -119,9 +119,10 @@ impl Node {
         }
 
         let now = environment.clock.now();
+        let wall_time = environment.clock.wall();
         let apply = move || {
             let _memory = memory;
-            apply_backlog(record, backlog, now)
+            apply_backlog(record, backlog, now, wall_time)
         };
         environment.spawn_blocking(apply).await.map_err(|_| NodeError::Stopped)
     }

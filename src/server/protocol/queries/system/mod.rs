@@ -73,6 +73,22 @@ pub struct CsrArraysResponse {
 }
 
 impl SystemSnapshot {
+    /// Returns the system as a request gives it, for [`json_chunks`](Self::json_chunks). It has its own
+    /// values without the inputs, and with edges, `b` is the injection. O(nnz).
+    #[must_use]
+    pub fn into_given(self) -> Self {
+        let Some(network) = &self.network else { return self };
+        if let Some(injection) = network.b() {
+            return Self { b: injection.into_owned(), ..self };
+        }
+        if !network.has_inputs() {
+            return self;
+        }
+        let system = LinearSystem::new(self.matrix, self.b).expect("a session's system is valid");
+        let (matrix, b) = network.exclude_inputs(system).into_parts();
+        Self { matrix, b, ..self }
+    }
+
     /// Renders the network's fields for [`json_chunks`](Self::json_chunks), and adds their size to
     /// `memory`.
     ///
@@ -101,7 +117,7 @@ impl SystemSnapshot {
         let nnz = self.matrix.nnz();
         let head = format!(r#"{{"system_version":{version}"#);
         let dimensions = format!(r#","matrix":{{"rows":{n},"cols":{n},"nnz":{nnz},"#);
-        let injection = self.network.as_ref().and_then(Network::b);
+        let has_edges = self.network.as_ref().is_some_and(Network::has_edges);
         let text = |text: &str| std::iter::once(text.as_bytes().to_vec());
         let write_index = |out: &mut Vec<u8>, index: u32| write_u64(out, index.into());
 
@@ -114,13 +130,13 @@ impl SystemSnapshot {
             .chain(item_chunks(rows.values(), write_f64))
             .chain(text("]}}"));
         // A system with edges has them and its injections in place of `A` and `b`.
-        let matrix = injection.is_none().then_some(matrix);
+        let matrix = (!has_edges).then_some(matrix);
 
         std::iter::once(head.into_bytes())
             .chain(matrix.into_iter().flatten())
             .chain([network_fields])
             .chain(text(r#","vector":["#))
-            .chain(item_chunks(injection.unwrap_or(&self.b), write_f64))
+            .chain(item_chunks(&self.b, write_f64))
             .chain(text("]}"))
     }
 

@@ -1,7 +1,8 @@
-//! A session's labels, edges and outputs, in the form of a solve request.
+//! A session's labels, edges, inputs and outputs, in the form of a solve request.
 
 use schemars::JsonSchema;
 use serde::Serialize;
+use weir_solver::advanced::InputDocument;
 use weir_solver::{Edge, Ground, Id, Network, NetworkDefinition, Output};
 
 #[derive(Serialize, JsonSchema)]
@@ -17,6 +18,9 @@ pub struct NetworkResponse {
     /// The outputs that are not edges.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     outputs: Vec<OutputResponse>,
+    /// The other fields have their own values, without these inputs.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    inputs: Vec<InputDocument>,
 }
 
 /// One element per edge in each array. In `from` and `to`, `null` is ground.
@@ -55,7 +59,13 @@ impl From<&Network> for NetworkResponse {
             let (indices, values) = terms.into_iter().unzip();
             OutputResponse { name, indices, values, offset, min: limits.min, max: limits.max }
         });
-        Self { labels, ground, edges: edges.map(EdgesResponse::new), outputs: outputs.collect() }
+        Self {
+            labels,
+            ground,
+            edges: edges.map(EdgesResponse::new),
+            outputs: outputs.collect(),
+            inputs: InputDocument::list(network),
+        }
     }
 }
 

@@ -9,7 +9,9 @@ use weir_policy::idempotency::{
 };
 use weir_policy::ids::{PublicKey, SystemVersion};
 use weir_policy::reports::membership::{MAX_AGENTS, Membership};
-use weir_policy::reports::{AgentSlot, Decision, LatestReport, Reports, StoredValue, Votes};
+use weir_policy::reports::{
+    AgentSlot, Decision, InputId, InputRecord, LatestReport, Reports, StoredValue, Votes,
+};
 
 use super::error::BackupError;
 use crate::values::keys::Hex;
@@ -66,13 +68,36 @@ pub(crate) struct BackupReports {
     latest: Vec<BackupLatestReport>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     decisions: Vec<BackupDecision>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    inputs: Vec<BackupInputRecord>,
+}
+
+/// Its fields may be null but not missing, so that it has enough values to pay for its memory.
+#[derive(Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct BackupInputRecord {
+    name: String,
+    #[serde(deserialize_with = "Option::deserialize")]
+    min_reporters: Option<u16>,
+    #[serde(deserialize_with = "Option::deserialize")]
+    sent_at: Option<i64>,
+    #[serde(deserialize_with = "Option::deserialize")]
+    time: Option<i64>,
 }
 
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct BackupDecision {
     row: usize,
+    /// The name of a declared input. `row` is then 0.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    input: Option<String>,
     value: f64,
+    /// Whether the input has never had a quorum. `value` is then 0.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    undecided: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    time: Option<i64>,
     fleet: u16,
     #[serde(skip_serializing_if = "Option::is_none")]
     reduced_since: Option<i64>,
@@ -90,6 +115,9 @@ struct BackupAgent {
 #[serde(deny_unknown_fields)]
 struct BackupValue {
     row: usize,
+    /// The name of a declared input. `row` is then 0.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    input: Option<String>,
     /// An index into `agents`.
     agent: u16,
     value: f64,
@@ -193,9 +221,14 @@ impl BackupReports {
 
         let mut values = vec![];
         let mut decisions = vec![];
-        for (&row, votes) in reports.rows() {
+        for (id, votes) in reports.votes() {
+            let (row, input) = match id {
+                InputId::Entry(row) => (*row, None),
+                InputId::Named(name) => (0, Some(name.to_string())),
+            };
             values.extend(votes.values.iter().map(|stored| BackupValue {
                 row,
+                input: input.clone(),
                 agent: places[&stored.slot],
                 value: stored.value,
                 confidence: stored.confidence,
@@ -203,15 +236,16 @@ impl BackupReports {
                 received_at: known(stored.received_at),
                 repeated: stored.is_repeated,
             }));
-            if let Some(Decision { value, fleet, reduced_since, is_doubtful }) = votes.decision {
-                decisions.push(BackupDecision {
-                    row,
-                    value,
-                    fleet,
-                    reduced_since,
-                    doubtful: is_doubtful,
-                });
-            }
+            decisions.extend(votes.decision.map(|decision| BackupDecision {
+                row,
+                input,
+                value: decision.value.unwrap_or_default(),
+                undecided: decision.value.is_none(),
+                time: decision.time,
+                fleet: decision.fleet,
+                reduced_since: decision.reduced_since,
+                doubtful: decision.is_doubtful,
+            }));
         }
 
         let agents = reports.slots.iter().map(|(name, slot)| BackupAgent {
@@ -225,7 +259,19 @@ impl BackupReports {
             complete: report.floor == StoredValue::NEVER,
             floor: known(report.floor).filter(|floor| *floor != report.sent_at),
         });
-        Self { agents: agents.collect(), values, latest: latest.collect(), decisions }
+        let inputs = reports.records().iter().map(|(name, record)| BackupInputRecord {
+            name: name.to_string(),
+            min_reporters: record.min_reporters,
+            sent_at: known(record.sent_at),
+            time: known(record.time),
+        });
+        Self {
+            agents: agents.collect(),
+            values,
+            latest: latest.collect(),
+            decisions,
+            inputs: inputs.collect(),
+        }
     }
 
     /// Iterates over the names of the agents that have values.
@@ -239,7 +285,10 @@ impl BackupReports {
             return Err(BackupError::invalid(format!("more than {MAX_AGENTS} agents")));
         }
 
-        let mut rows = BTreeMap::<usize, Votes>::new();
+        let id = |row, input: Option<String>| {
+            input.map_or(InputId::Entry(row), |name| InputId::named(&name))
+        };
+        let mut rows = BTreeMap::<InputId, Votes>::new();
         let mut counts = vec![0_usize; self.agents.len()];
         for listed in self.values {
             let Some(count) = counts.get_mut(usize::from(listed.agent)) else {
@@ -247,16 +296,23 @@ impl BackupReports {
             };
             *count += 1;
             let empty = || Votes { values: Vec::with_capacity(1), decision: None };
-            rows.entry(listed.row).or_insert_with(empty).values.push(StoredValue {
-                sent_at: listed.sent_at.unwrap_or(StoredValue::NEVER),
-                received_at: listed.received_at.unwrap_or(StoredValue::NEVER),
-                is_repeated: listed.repeated,
-                ..StoredValue::new(listed.agent, listed.value, listed.confidence)
-            });
+            rows.entry(id(listed.row, listed.input)).or_insert_with(empty).values.push(
+                StoredValue {
+                    sent_at: listed.sent_at.unwrap_or(StoredValue::NEVER),
+                    received_at: listed.received_at.unwrap_or(StoredValue::NEVER),
+                    is_repeated: listed.repeated,
+                    ..StoredValue::new(listed.agent, listed.value, listed.confidence)
+                },
+            );
         }
-        for BackupDecision { row, value, fleet, reduced_since, doubtful } in self.decisions {
-            let decision = Decision { value, fleet, reduced_since, is_doubtful: doubtful };
-            rows.entry(row).or_default().decision = Some(decision);
+        for listed in self.decisions {
+            rows.entry(id(listed.row, listed.input)).or_default().decision = Some(Decision {
+                value: (!listed.undecided).then_some(listed.value),
+                time: listed.time,
+                fleet: listed.fleet,
+                reduced_since: listed.reduced_since,
+                is_doubtful: listed.doubtful,
+            });
         }
 
         let slots =
@@ -269,6 +325,11 @@ impl BackupReports {
             let floor = if complete { StoredValue::NEVER } else { floor.unwrap_or(sent_at) };
             (name, LatestReport { sent_at, digest, version: SystemVersion(0), floor })
         });
-        Ok(Reports::from_parts(rows, slots.collect(), latest.collect(), members))
+        let records = self.inputs.into_iter().map(|record| {
+            let [sent_at, time] =
+                [record.sent_at, record.time].map(|time| time.unwrap_or(StoredValue::NEVER));
+            (record.name.into(), InputRecord { min_reporters: record.min_reporters, sent_at, time })
+        });
+        Ok(Reports::from_parts(rows, records.collect(), slots.collect(), latest.collect(), members))
     }
 }

@@ -41,6 +41,8 @@ pub(crate) struct BackupOptions {
     cost_aggregation: String,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     agent_time_to_live_ms: Option<u64>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    min_reporters: Option<u16>,
     swarm_enabled: bool,
     swarm_agreement: Option<f64>,
     verification_enabled: bool,
@@ -75,6 +77,7 @@ impl BackupOptions {
             include_solution: stream.include_solution,
             cost_aggregation: stream.aggregation().as_str().to_owned(),
             agent_time_to_live_ms: stream.agent_time_to_live.map(whole_milliseconds),
+            min_reporters: stream.min_reporters,
             swarm_enabled: stream.swarm_enabled,
             swarm_agreement: stream.swarm_agreement,
             verification_enabled: stream.verification_enabled,
@@ -118,6 +121,7 @@ impl BackupOptions {
             include_solution: self.include_solution,
             cost_aggregation: Some(parse_name(&self.cost_aggregation)?),
             agent_time_to_live: self.agent_time_to_live_ms.map(Duration::from_millis),
+            min_reporters: self.min_reporters,
             swarm_enabled: self.swarm_enabled,
             swarm_agreement: self.swarm_agreement,
             verification_enabled: self.verification_enabled,

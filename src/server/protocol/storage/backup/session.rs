@@ -219,7 +219,7 @@ fn parse_time(text: &str) -> Result<Timestamp, BackupError> {
 
 fn invalid_field(record: &SessionRecord) -> Option<&'static str> {
     let SessionRecord { options, stream, checkpoint, .. } = record;
-    let Checkpoint { b, x, accepted, reports, .. } = checkpoint;
+    let Checkpoint { b, x, network, accepted, reports, .. } = checkpoint;
     let feeds = stream.feeds.iter().take(MAX_FEEDS_PER_SESSION);
     let feeds = BTreeSet::from_iter(feeds.map(|cursor| &cursor.feed));
     let is_fraction = |value: f64| value > 0.0 && value <= 1.0;
@@ -231,11 +231,12 @@ fn invalid_field(record: &SessionRecord) -> Option<&'static str> {
         ("time_budget_ms", stream.time_budget <= Some(MAX_TIME_BUDGET)),
         ("linger_ms", stream.linger <= Some(MAX_TIME_BUDGET)),
         ("agent_time_to_live_ms", stream.agent_time_to_live.is_none_or(is_valid_time_to_live)),
+        ("min_reporters", stream.min_reporters != Some(0)),
         ("swarm_agreement", stream.swarm_agreement.is_none_or(is_fraction)),
         ("feeds", feeds.len() == stream.feeds.len()),
         ("x", x.len() == b.len()),
         ("idempotency_keys", accepted.senders().all(|name| name.len() <= max_sender_bytes)),
-        ("reports", reports.is_valid(b.len(), MAX_NAME_BYTES)),
+        ("reports", reports.is_valid(b.len(), network.as_ref(), MAX_NAME_BYTES)),
     ];
     checks.into_iter().find(|(_, is_valid)| !is_valid).map(|(field, _)| field)
 }

@@ -7,8 +7,8 @@
 
 use serde_json::{Map, Value, json};
 use weir_policy::ids::{UpdateKey, UpdateSource};
-use weir_solver::advanced::{Coordinate, OutputEdit, StructureEdits, UpdateParts};
-use weir_solver::{Assignments, Change, Edge, NetworkEdits, Update};
+use weir_solver::advanced::{Coordinate, InputEdits, OutputEdit, StructureEdits, UpdateParts};
+use weir_solver::{Assignments, Change, Edge, Input, NetworkEdits, Update};
 
 use crate::network::edges::name_after_ends;
 
@@ -62,6 +62,7 @@ pub(super) fn to_request(update: &Update, source: Option<UpdateSource>) -> Reque
     if let Some(edits) = &parts.network {
         add_network_edits(&mut request, edits);
         add_structure_edits(&mut request, &edits.structure);
+        add_input_edits(&mut request, &edits.inputs);
     }
     request
 }
@@ -72,7 +73,11 @@ fn add_source(request: &mut Request, UpdateSource { node, key, sent_at }: Update
         UpdateKey::Sequence(sequence) => request.insert("sequence".to_owned(), sequence.into()),
         UpdateKey::Id(id) => request.insert("update_id".to_owned(), json!(id)),
     };
-    if let Some(microseconds) = sent_at {
+    add_timestamp(request, sent_at);
+}
+
+fn add_timestamp(request: &mut Request, time: Option<i64>) {
+    if let Some(microseconds) = time {
         let timestamp = match jiff::Timestamp::from_microsecond(microseconds) {
             Ok(time) => json!(time.to_string()),
             // Only a number can have given a time beyond the year 9999.
@@ -189,6 +194,29 @@ fn add_structure_edits(request: &mut Request, edits: &StructureEdits) {
     {
         columns.shift_remove("name");
     }
+}
+
+fn add_input_edits(request: &mut Request, InputEdits { remove, add, set, time }: &InputEdits) {
+    add_list(request, "remove_inputs", remove.iter().map(|name| json!(name)));
+    add_list(request, "add_inputs", add.iter().map(input_definition));
+    if !set.is_empty() {
+        let values = set.iter().map(|(name, value)| (name.clone(), json!(value)));
+        request.insert("inputs".to_owned(), values.collect());
+    }
+    add_timestamp(request, *time);
+}
+
+fn input_definition(Input { name, value, b, entries, edges, min_reporters }: &Input) -> Value {
+    let b =
+        Value::from_iter(b.iter().map(|(row, coefficient)| (row.to_string(), json!(coefficient))));
+    let mut definition = Request::new();
+    let entries = entries.iter().map(|(row, col, value)| [json!(row), json!(col), json!(value)]);
+    add_columns(&mut definition, "matrix", ["rows", "cols", "values"], entries);
+    let matrix = definition.remove("matrix");
+    json!({
+        "name": name, "value": value, "b": b, "matrix": matrix, "edges": edges,
+        "min_reporters": min_reporters,
+    })
 }
 
 /// Adds `items` as an array, unless there are none.

@@ -7,11 +7,11 @@ use serde_bytes::ByteArray;
 use weir_policy::ids::{PublicKey, SystemVersion};
 use weir_policy::reports::membership::{AgentState, Member};
 use weir_policy::reports::rhythm::Rhythm;
-use weir_policy::reports::{AgentSlot, LatestReport, Reports};
+use weir_policy::reports::{AgentSlot, InputId, InputRecord, LatestReport, Reports};
 
 use super::RecordError;
 use super::values::Nanoseconds;
-use super::votes::{ReportedValues, StoredDecisions};
+use super::votes::{NamedVotes, ReportedValues, StoredDecisions};
 
 #[derive(Serialize, Deserialize)]
 pub(super) struct StoredAgents<'a> {
@@ -22,6 +22,11 @@ pub(super) struct StoredAgents<'a> {
     values: ReportedValues,
     #[serde(default, skip_serializing_if = "StoredDecisions::is_empty")]
     decisions: StoredDecisions,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    named: Option<NamedVotes<'a>>,
+    /// The name, `min_reporters`, `sent_at` and `time` of each record of an input.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    inputs: Vec<(&'a str, Option<u16>, i64, i64)>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -80,12 +85,23 @@ impl<'a> StoredAgents<'a> {
             StoredLatestReport { name, sent_at, digest: digest.into(), version: version.0, floor }
         });
         let members = reports.members.iter().map(|(name, member)| StoredMember::new(name, member));
+        let rows = reports.votes().iter().filter_map(|(id, votes)| match id {
+            InputId::Entry(row) => Some((*row as u32, votes)),
+            InputId::Named(_) => None,
+        });
+        let rows = Vec::from_iter(rows);
+        let inputs = reports
+            .records()
+            .iter()
+            .map(|(name, record)| (&**name, record.min_reporters, record.sent_at, record.time));
         Self {
             members: members.collect(),
             slots: slots.collect(),
             latest: latest.collect(),
-            values: ReportedValues::new(reports.rows()),
-            decisions: StoredDecisions::new(reports.rows()),
+            values: ReportedValues::new(&rows),
+            decisions: StoredDecisions::new(&rows),
+            named: NamedVotes::new(reports),
+            inputs: inputs.collect(),
         }
     }
 
@@ -106,7 +122,19 @@ impl<'a> StoredAgents<'a> {
         let mut rows = BTreeMap::new();
         self.values.add_to(&mut rows)?;
         self.decisions.add_to(&mut rows)?;
-        Ok(Reports::from_parts(rows, slots.collect(), latest.collect(), members))
+        let mut votes = self.named.map(NamedVotes::decode).transpose()?.unwrap_or_default();
+        votes.extend(rows.into_iter().map(|(row, votes)| (InputId::Entry(row), votes)));
+
+        let records = self.inputs.into_iter().map(|(name, min_reporters, sent_at, time)| {
+            (name.into(), InputRecord { min_reporters, sent_at, time })
+        });
+        Ok(Reports::from_parts(
+            votes,
+            records.collect(),
+            slots.collect(),
+            latest.collect(),
+            members,
+        ))
     }
 }
 

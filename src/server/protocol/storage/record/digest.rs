@@ -38,6 +38,8 @@ pub fn request_digest(solver: &Solver, stream: &StreamOptions) -> u128 {
         input.add_bytes(&options.consecutive_iterations.to_le_bytes());
     }
 
+    input.add_tagged("min_reporters", stream.min_reporters.map(u32::from));
+
     let digest = blake3::hash(input.as_bytes());
     u128::from_le_bytes(std::array::from_fn(|byte| digest.as_bytes()[byte]))
 }
@@ -83,6 +85,7 @@ fn add_stream_options(input: &mut DigestInput, stream: &StreamOptions) {
         ref feeds,
         cost_aggregation,
         agent_time_to_live: _,
+        min_reporters: _,
         swarm_enabled,
         swarm_agreement,
         verification_enabled,

@@ -59,6 +59,12 @@ pub(super) struct Identity<'a> {
 }
 
 impl Header<'_> {
+    /// Lists the `feature` that the body needs, if any.
+    pub(super) fn requiring(mut self, feature: Option<Feature>) -> Self {
+        self.requires.extend(feature.map(Feature::name));
+        self
+    }
+
     pub(super) fn of_session(session: SessionId) -> Self {
         Self { session: Some(session.bits()), ..Self::default() }
     }

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 use serde_bytes::Bytes;
 use weir_policy::access::Tenant;
+use weir_policy::formats::Feature;
 use weir_policy::ids::{FeedName, FeedPosition, SessionId, SessionName, UpdateSource};
 use weir_solver::Update;
 
@@ -212,7 +213,8 @@ impl<'a> StoredCursor<'a> {
 /// Encodes an update as an entry of a feed's log. O(edits).
 pub fn feed_update_to_bytes(delta: &Update, source: Option<&UpdateSource>) -> Vec<u8> {
     let stored = StoredUpdate::new(delta, source);
-    encode_record(KIND_FEED_UPDATE, &Header::default(), &stored, 17 * delta.len() + 128)
+    let header = Header::default().requiring(delta.input_edits().map(|_| Feature::Inputs));
+    encode_record(KIND_FEED_UPDATE, &header, &stored, 17 * delta.len() + 128)
 }
 
 /// Decodes a record written by [`feed_update_to_bytes`]. O(edits).

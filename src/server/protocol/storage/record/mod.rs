@@ -26,6 +26,7 @@ mod earlier;
 mod edits;
 mod envelope;
 mod feeds;
+mod inputs;
 mod keys;
 mod network;
 mod network_edits;
@@ -109,7 +110,7 @@ impl Checkpoint {
             + 2 * self.rounding.memory_bytes()
     }
 
-    /// Copies the solver's system and `x`, without idempotency keys or reports. O(nnz).
+    /// Copies the solver's system and `x`, as a new session has them. O(nnz).
     pub fn from_solver(solver: &mut Solver) -> Self {
         Self {
             matrix: solver.matrix(),
@@ -119,7 +120,7 @@ impl Checkpoint {
             x: solver.iterate(),
             version: SystemVersion(solver.version()),
             accepted: IdempotencyTable::default(),
-            reports: Reports::default(),
+            reports: Reports::for_network(solver.network()),
         }
     }
 }
@@ -138,6 +139,8 @@ pub struct UpdateRecord {
     pub source: Option<UpdateSource>,
     /// The digest of the update as it was sent, if `delta` lacks values of it that were superseded.
     pub sent_digest: Option<u64>,
+    /// When a client has edited inputs, in microseconds since the Unix epoch, if `delta` does that.
+    pub inputs_edited_at: Option<i64>,
     /// The system version that the update produced.
     pub version: SystemVersion,
 }

@@ -1,9 +1,11 @@
 //! The stored form of a session's labels, edges and outputs.
 
 use serde::{Deserialize, Serialize};
+use weir_solver::advanced::OwnValue;
 use weir_solver::{Edge, Id, Limits, Network, NetworkDefinition};
 
 use super::RecordError;
+use super::inputs::StoredInput;
 use super::network_edits::{StoredGround, StoredOutput};
 use super::values::{Array, IndexedValues};
 
@@ -18,6 +20,11 @@ pub(super) struct StoredNetwork<'a> {
     injections: Array<'a, f64>,
     ground: Vec<StoredGround<'a>>,
     outputs: Vec<StoredOutput<'a>>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    inputs: Vec<StoredInput<'a>>,
+    /// The row, the column unless it is of `b`, and the value.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    own_values: Vec<(u32, Option<u32>, f64)>,
 }
 
 /// A table of edges.
@@ -36,18 +43,23 @@ struct StoredEdges<'a> {
 
 impl<'a> StoredNetwork<'a> {
     pub(super) fn new(definition: &'a NetworkDefinition) -> Self {
-        let NetworkDefinition { order: _, labels, edges, b, ground, outputs } = definition;
+        let NetworkDefinition { order: _, labels, edges, b, ground, outputs, inputs, own_values } =
+            definition;
         Self {
             labels: labels.as_ref().map(|labels| labels.iter().map(String::as_str).collect()),
             edges: edges.as_deref().map(StoredEdges::new),
             injections: Array::borrowed(b),
             ground: ground.iter().map(StoredGround::new).collect(),
             outputs: outputs.iter().map(StoredOutput::new).collect(),
+            inputs: inputs.iter().map(StoredInput::new).collect(),
+            own_values: own_values.iter().map(|own| (own.row, own.col, own.value)).collect(),
         }
     }
 
     /// Returns the network of a system with `order` unknowns.
     pub(super) fn decode(self, order: usize) -> Result<Network, RecordError> {
+        let own_values = self.own_values.into_iter();
+        let own_values = own_values.map(|(row, col, value)| OwnValue { row, col, value });
         let definition = NetworkDefinition {
             order,
             labels: self.labels.map(|labels| labels.into_iter().map(String::from).collect()),
@@ -55,6 +67,8 @@ impl<'a> StoredNetwork<'a> {
             b: self.injections.into_vec(),
             ground: self.ground.into_iter().map(StoredGround::decode).collect(),
             outputs: self.outputs.into_iter().map(StoredOutput::decode).collect(),
+            inputs: self.inputs.into_iter().map(StoredInput::decode).collect(),
+            own_values: own_values.collect(),
         };
         Network::restore(definition).map_err(RecordError::malformed)
     }

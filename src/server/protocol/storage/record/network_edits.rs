@@ -5,6 +5,7 @@ use weir_solver::advanced::{Coordinate, OutputEdit, StructureEdits};
 use weir_solver::{Edge, Ground, Id, Limits, NetworkEdits, Output};
 
 use super::RecordError;
+use super::inputs::StoredInputEdits;
 use super::values::IndexedValues;
 
 #[derive(Default, Serialize, Deserialize)]
@@ -33,6 +34,8 @@ pub(super) struct StoredNetworkEdits<'a> {
     ground: Vec<StoredGround<'a>>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     add_edges: Vec<StoredEdge<'a>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    inputs: Option<StoredInputEdits<'a>>,
 }
 
 /// A label, with the index of the edit whose position it gives.
@@ -46,7 +49,7 @@ enum StoredLabel<'a> {
 
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-enum StoredId<'a> {
+pub(super) enum StoredId<'a> {
     Index(usize),
     Name(&'a str),
     Pair(&'a str, &'a str),
@@ -89,7 +92,7 @@ struct StoredEdge<'a> {
 
 impl<'a> StoredNetworkEdits<'a> {
     pub(super) fn new(edits: &'a NetworkEdits) -> Self {
-        let NetworkEdits { labels, edges, outputs, structure, shifts } = edits;
+        let NetworkEdits { labels, edges, outputs, structure, shifts, inputs } = edits;
         let StructureEdits { remove_edges, remove_nodes, add_nodes, ground, add_edges } = structure;
         Self {
             labels: labels.iter().map(StoredLabel::new).collect(),
@@ -103,6 +106,7 @@ impl<'a> StoredNetworkEdits<'a> {
             add_nodes: add_nodes.iter().map(String::as_str).collect(),
             ground: ground.iter().map(StoredGround::new).collect(),
             add_edges: add_edges.iter().map(StoredEdge::new).collect(),
+            inputs: (!inputs.is_empty()).then(|| StoredInputEdits::new(inputs)),
         }
     }
 
@@ -125,6 +129,7 @@ impl<'a> StoredNetworkEdits<'a> {
             outputs: self.outputs.into_iter().map(StoredOutputEdit::decode).collect(),
             structure,
             shifts: self.shifts.into_pairs()?,
+            inputs: self.inputs.map(StoredInputEdits::decode).unwrap_or_default(),
         })
     }
 }
@@ -148,7 +153,7 @@ impl<'a> StoredLabel<'a> {
 }
 
 impl<'a> StoredId<'a> {
-    fn new(id: &'a Id) -> Self {
+    pub(super) fn new(id: &'a Id) -> Self {
         match id {
             Id::Index(index) => Self::Index(*index),
             Id::Name(name) => Self::Name(name),
@@ -156,7 +161,7 @@ impl<'a> StoredId<'a> {
         }
     }
 
-    fn decode(self) -> Id {
+    pub(super) fn decode(self) -> Id {
         match self {
             Self::Index(index) => index.into(),
             Self::Name(name) => name.into(),

@@ -20,6 +20,8 @@ pub(super) struct StoredReport<'a> {
     /// Each with its place in `costs`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     labels: Vec<(usize, &'a str)>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    inputs: Vec<(&'a str, f64)>,
     #[serde(skip_serializing_if = "Option::is_none")]
     sent_at: Option<i64>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -85,6 +87,7 @@ impl<'a> StoredReport<'a> {
             withdraws,
             ref costs,
             ref labels,
+            ref inputs,
             time_to_live,
             network_latency,
             signature,
@@ -100,6 +103,7 @@ impl<'a> StoredReport<'a> {
             withdraws,
             costs: costs.iter().copied().collect(),
             labels: labels.iter().map(|(place, label)| (*place, label.as_str())).collect(),
+            inputs: inputs.iter().map(|(name, value)| (name.as_str(), *value)).collect(),
             sent_at,
             time_to_live: time_to_live.map(Into::into),
             network_latency,
@@ -117,6 +121,7 @@ impl<'a> StoredReport<'a> {
             withdraws: self.withdraws,
             costs: self.costs.into_pairs()?,
             labels: labels.collect(),
+            inputs: self.inputs.into_iter().map(|(name, value)| (name.to_owned(), value)).collect(),
             time_to_live: self.time_to_live.map(Into::into),
             network_latency: self.network_latency,
             signature: self.signature,

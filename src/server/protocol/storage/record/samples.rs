@@ -18,7 +18,7 @@ use weir_policy::ids::{
 use weir_policy::publish_interval::UpdateEvery;
 use weir_policy::reports::membership::{AgentState, Member};
 use weir_policy::reports::{
-    Action, AgentSlot, Author, CostReport, LatestReport, Reports, StoredValue, Votes,
+    Action, AgentSlot, Author, CostReport, InputId, LatestReport, Reports, StoredValue, Votes,
 };
 use weir_solver::advanced::PartialXLimit;
 use weir_solver::{
@@ -96,6 +96,7 @@ pub(super) fn stream_options() -> StreamOptions {
         feeds: cursors(),
         cost_aggregation: Some(CostAggregation::TrimmedMean),
         agent_time_to_live: Some(Duration::from_secs(5)),
+        min_reporters: None,
         swarm_enabled: true,
         swarm_agreement: Some(0.95),
         verification_enabled: false,
@@ -121,6 +122,7 @@ pub(super) fn network() -> Network {
         b: vec![0.0, -90.0, 20.0],
         ground: vec![Ground { node: 0.into(), potential: 1.5 }],
         outputs: vec![output(1.into())],
+        ..NetworkDefinition::default()
     };
     Network::restore(definition).unwrap()
 }
@@ -173,7 +175,8 @@ fn reports() -> Reports {
     let latest =
         LatestReport { sent_at: -8, digest: [200; 32], version: SystemVersion(6), floor: -8 };
     Reports::from_parts(
-        rows.map(|(row, values)| (row, Votes { values, decision: None })).into(),
+        rows.map(|(row, values)| (InputId::Entry(row), Votes { values, decision: None })).into(),
+        [].into(),
         slots.into(),
         [("north".to_owned(), latest)].into(),
         members.map(|(name, member)| (name.to_owned(), member)).into_iter().collect(),
@@ -213,6 +216,7 @@ pub(super) fn source() -> UpdateSource {
 pub(super) fn updates() -> Vec<UpdateRecord> {
     let record = |update, source, report: Option<CostReport>| UpdateRecord {
         sent_digest: None,
+        inputs_edited_at: None,
         delta: Arc::new(update),
         translated: None,
         report: report.map(Box::new),

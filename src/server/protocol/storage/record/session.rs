@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 use weir_policy::access::Tenant;
 use weir_policy::epochs::EpochHistory;
+use weir_policy::formats::Feature;
 use weir_policy::ids::{SessionId, SessionName, SystemVersion};
 use weir_policy::names::NameKey;
 use weir_solver::{CsrMatrix, Network, NetworkDefinition};
@@ -74,7 +75,9 @@ impl SessionRecord {
         } = self;
         let name = stream.name.as_ref().map(SessionName::as_str);
         let identity = Some(Identity::new(*session, tenant.as_str(), name));
-        let header = Header { identity, ..Header::of_session(*session) };
+        let has_inputs = checkpoint.network.as_ref().is_some_and(Network::has_inputs);
+        let feature = (has_inputs || stream.min_reporters.is_some()).then_some(Feature::Inputs);
+        let header = Header { identity, ..Header::of_session(*session).requiring(feature) };
 
         let network = checkpoint.network.as_ref().map(Network::definition);
         let stored = StoredSession {

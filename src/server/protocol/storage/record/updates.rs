@@ -4,6 +4,7 @@ use std::borrow::Cow;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
+use weir_policy::formats::Feature;
 use weir_policy::ids::{SessionId, SystemVersion, UpdateKey, UpdateSource};
 use weir_solver::Update;
 use weir_solver::advanced::UpdateParts;
@@ -53,6 +54,8 @@ pub(super) struct StoredUpdate<'a> {
     silence: Option<Box<StoredSilence<'a>>>,
     #[serde(skip_serializing_if = "Option::is_none")]
     sent_digest: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    inputs_edited_at: Option<i64>,
 }
 
 /// It has either a `sequence` or an `id`.
@@ -80,7 +83,12 @@ pub fn updates_to_bytes(
     };
     let edits: usize = updates.iter().map(|update| update.delta.len()).sum();
     let size_hint = 17 * edits + 128 * (updates.len() + cursors.len()) + 64;
-    encode_record(KIND_UPDATES, &Header::of_session(session), &stored, size_hint)
+    let has_inputs = |update: &UpdateRecord| {
+        update.delta.input_edits().is_some()
+            || update.report.as_ref().is_some_and(|report| !report.inputs.is_empty())
+    };
+    let feature = updates.iter().any(has_inputs).then_some(Feature::Inputs);
+    encode_record(KIND_UPDATES, &Header::of_session(session).requiring(feature), &stored, size_hint)
 }
 
 /// Decodes a record written by [`updates_to_bytes`], and checks that it belongs to `session`.
@@ -113,14 +121,24 @@ impl<'a> StoredUpdate<'a> {
             report: None,
             silence: None,
             sent_digest: None,
+            inputs_edited_at: None,
         }
     }
 
     fn from_record(record: &'a UpdateRecord) -> Self {
-        let UpdateRecord { delta, translated: _, report, source, sent_digest, version } = record;
+        let UpdateRecord {
+            delta,
+            translated: _,
+            report,
+            source,
+            sent_digest,
+            inputs_edited_at,
+            version,
+        } = record;
         let mut stored = Self::new(delta, source.as_ref());
         stored.version = version.0;
         stored.sent_digest = *sent_digest;
+        stored.inputs_edited_at = *inputs_edited_at;
         stored.silence = report.as_deref().and_then(StoredSilence::new).map(Box::new);
         let report = report.as_deref().filter(|_| stored.silence.is_none());
         stored.report = report.map(StoredReport::new).map(Box::new);
@@ -143,6 +161,7 @@ impl<'a> StoredUpdate<'a> {
             translated: None,
             report: report.or(silence).map(Box::new),
             sent_digest: self.sent_digest,
+            inputs_edited_at: self.inputs_edited_at,
             source: self.source.map(StoredSource::decode).transpose()?,
             version: SystemVersion(self.version),
         })

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
-use weir_policy::reports::{Decision, StoredValue, Votes};
+use weir_policy::reports::{Decision, InputId, Reports, StoredValue, Votes};
 
 use super::RecordError;
 use super::values::Array;
@@ -28,7 +28,7 @@ struct ValueTimes {
     is_repeated: Array<'static, u8>,
 }
 
-/// A table with the last vote on each row. A missing time is the least `i64`.
+/// A table with the last vote on each row. A missing time is the least `i64`, and a missing value NaN.
 #[derive(Default, Serialize, Deserialize)]
 pub(super) struct StoredDecisions {
     rows: Array<'static, u32>,
@@ -36,15 +36,55 @@ pub(super) struct StoredDecisions {
     fleets: Array<'static, u16>,
     reduced_since: Array<'static, i64>,
     is_doubtful: Array<'static, u8>,
+    /// Empty in format 17.
+    #[serde(default)]
+    times: Array<'static, i64>,
+}
+
+/// The votes on declared inputs. The rows of its tables are places in `names`.
+#[derive(Serialize, Deserialize)]
+pub(super) struct NamedVotes<'a> {
+    #[serde(borrow)]
+    names: Vec<&'a str>,
+    values: ReportedValues,
+    decisions: StoredDecisions,
+}
+
+impl<'a> NamedVotes<'a> {
+    /// Returns `None` if there are none.
+    pub(super) fn new(reports: &'a Reports) -> Option<Self> {
+        let mut names = vec![];
+        let mut rows = vec![];
+        for (id, votes) in reports.votes() {
+            if let InputId::Named(name) = id {
+                rows.push((names.len() as u32, votes));
+                names.push(&**name);
+            }
+        }
+        let values = ReportedValues::new(&rows);
+        (!rows.is_empty()).then(|| Self { names, values, decisions: StoredDecisions::new(&rows) })
+    }
+
+    pub(super) fn decode(self) -> Result<BTreeMap<InputId, Votes>, RecordError> {
+        let mut rows = BTreeMap::new();
+        self.values.add_to(&mut rows)?;
+        self.decisions.add_to(&mut rows)?;
+        let named = rows.into_iter().map(|(row, votes)| {
+            let name =
+                self.names.get(row).ok_or_else(|| RecordError::malformed("an input has no name"));
+            Ok((InputId::named(name?), votes))
+        });
+        named.collect()
+    }
 }
 
 impl ReportedValues {
-    pub(super) fn new(rows: &BTreeMap<usize, Votes>) -> Self {
-        let values = || rows.values().flat_map(|votes| &votes.values);
+    pub(super) fn new(rows: &[(u32, &Votes)]) -> Self {
+        let values = || rows.iter().flat_map(|(_, votes)| &votes.values);
         let has_times = values().any(|stored| stored.received_at != StoredValue::NEVER);
-        let rows = rows.iter().flat_map(|(&row, votes)| votes.values.iter().map(move |_| row));
+        let rows = rows.iter().flat_map(|&(row, votes)| votes.values.iter().map(move |_| row));
         Self {
-            rows: rows.map(|row| row as u32).collect(),
+            rows: rows.collect(),
             slots: values().map(|stored| stored.slot).collect(),
             values: values().map(|stored| stored.value).collect(),
             confidences: values().map(|stored| stored.confidence).collect(),
@@ -87,17 +127,20 @@ impl ReportedValues {
 }
 
 impl StoredDecisions {
-    pub(super) fn new(rows: &BTreeMap<usize, Votes>) -> Self {
+    pub(super) fn new(rows: &[(u32, &Votes)]) -> Self {
         let decided = rows.iter().filter(|(_, votes)| votes.decision.is_some());
-        let decisions = || rows.values().filter_map(|votes| votes.decision);
+        let decisions = || rows.iter().filter_map(|(_, votes)| votes.decision);
         let reduced_since =
             |decision: Decision| decision.reduced_since.unwrap_or(StoredValue::NEVER);
         Self {
-            rows: decided.map(|(&row, _)| row as u32).collect(),
-            values: decisions().map(|decision| decision.value).collect(),
+            rows: decided.map(|&(row, _)| row).collect(),
+            values: decisions().map(|decision| decision.value.unwrap_or(f64::NAN)).collect(),
             fleets: decisions().map(|decision| decision.fleet).collect(),
             reduced_since: decisions().map(reduced_since).collect(),
             is_doubtful: decisions().map(|decision| u8::from(decision.is_doubtful)).collect(),
+            times: decisions()
+                .map(|decision| decision.time.unwrap_or(StoredValue::NEVER))
+                .collect(),
         }
     }
 
@@ -111,10 +154,12 @@ impl StoredDecisions {
         let fleets = self.fleets.into_column(count)?;
         let reduced_since = self.reduced_since.into_column(count)?;
         let is_doubtful = self.is_doubtful.into_column(count)?;
+        let times = self.times.into_vec();
 
         for (place, row) in self.rows.into_vec().into_iter().enumerate() {
             votes.entry(row as usize).or_default().decision = Some(Decision {
-                value: values[place],
+                value: Some(values[place]).filter(|value| !value.is_nan()),
+                time: times.get(place).copied().filter(|time| *time != StoredValue::NEVER),
                 fleet: fleets[place],
                 reduced_since: Some(reduced_since[place])
                     .filter(|time| *time != StoredValue::NEVER),

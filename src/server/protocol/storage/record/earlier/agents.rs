@@ -9,7 +9,7 @@ use weir_policy::ids::{PublicKey, SystemVersion};
 use weir_policy::reports::membership::{AgentState, Member, Membership};
 use weir_policy::reports::rhythm::Rhythm;
 use weir_policy::reports::{
-    Action, AgentSlot, Author, CostReport, LatestReport, Reports, StoredValue, Votes,
+    Action, AgentSlot, Author, CostReport, InputId, LatestReport, Reports, StoredValue, Votes,
 };
 
 /// All that format 12 has of the agents.
@@ -124,7 +124,10 @@ impl OldValues {
         let value = |(slot, value, confidence)| StoredValue::new(slot, value, confidence);
         let rows = self.rows.into_iter();
         let rows = rows.map(|(row, values)| {
-            (row, Votes { values: values.into_iter().map(value).collect(), decision: None })
+            (
+                InputId::Entry(row),
+                Votes { values: values.into_iter().map(value).collect(), decision: None },
+            )
         });
         let slots = self.slots.into_iter().map(|(name, OldSlot { index, key, values })| {
             (name, AgentSlot { index, key: key.map(PublicKey), values })
@@ -136,7 +139,13 @@ impl OldValues {
                 LatestReport { sent_at, digest, version: SystemVersion(version), floor: sent_at },
             )
         });
-        Reports::from_parts(rows.collect(), slots.collect(), latest.collect(), members)
+        Reports::from_parts(
+            rows.collect(),
+            BTreeMap::new(),
+            slots.collect(),
+            latest.collect(),
+            members,
+        )
     }
 }
 
@@ -183,6 +192,7 @@ impl From<OldReport> for CostReport {
             withdraws: old.withdraws,
             costs: old.costs,
             labels: old.labels,
+            inputs: BTreeMap::new(),
             time_to_live: old.time_to_live,
             network_latency: old.network_latency,
             signature: old.signature,
@@ -202,6 +212,7 @@ impl From<ReportOfFormat12> for CostReport {
             withdraws: old.withdraws,
             costs: old.costs,
             labels: old.labels,
+            inputs: BTreeMap::new(),
             time_to_live: None,
             network_latency: None,
             signature: old.signature,

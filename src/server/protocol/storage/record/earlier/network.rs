@@ -1,7 +1,7 @@
 //! Networks and their edits in formats 12 and 16.
 
 use serde::Deserialize;
-use weir_solver::advanced::{Coordinate, OutputEdit, StructureEdits};
+use weir_solver::advanced::{Coordinate, InputEdits, OutputEdit, StructureEdits};
 use weir_solver::{Edge, Ground, Id, Limits, NetworkDefinition, NetworkEdits, Output};
 
 use super::convert_all;
@@ -79,7 +79,15 @@ struct OldOutput {
 impl From<OldNetwork> for NetworkDefinition {
     fn from(OldNetwork { order, labels, edges, b, ground, outputs }: OldNetwork) -> Self {
         let edges = edges.map(convert_all);
-        Self { order, labels, edges, b, ground: convert_all(ground), outputs: convert_all(outputs) }
+        Self {
+            order,
+            labels,
+            edges,
+            b,
+            ground: convert_all(ground),
+            outputs: convert_all(outputs),
+            ..Self::default()
+        }
     }
 }
 
@@ -88,6 +96,7 @@ impl From<OldNetworkEdits> for NetworkEdits {
         let labels = old.labels.into_iter();
         let edges = old.edges.into_iter();
         Self {
+            inputs: InputEdits::default(),
             labels: labels.map(|(part, edit, label)| (part.into(), edit, label)).collect(),
             edges: edges.map(|(edge, weight, offset)| (edge.into(), weight, offset)).collect(),
             outputs: convert_all(old.outputs),

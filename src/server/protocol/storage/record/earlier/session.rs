@@ -243,6 +243,7 @@ impl OldStreamOptions {
             feeds: decode_cursors(self.feeds)?,
             cost_aggregation: Some(self.cost_aggregation.into()),
             agent_time_to_live: additional.agent_time_to_live,
+            min_reporters: None,
             swarm_enabled: self.swarm_enabled,
             swarm_agreement: self.swarm_agreement,
             verification_enabled: self.verification_enabled,

@@ -110,6 +110,7 @@ impl<Report: Into<CostReport>> From<OldUpdate<Report>> for UpdateRecord {
             report: old.report.map(|report| Box::new(report.into())),
             source: old.source.map(UpdateSource::from),
             sent_digest: None,
+            inputs_edited_at: None,
             version: SystemVersion(old.version),
         }
     }
