@@ -14,6 +14,7 @@ fn divider() -> Solver {
         b: vec![7.0, 0.0, 7.0],
         ground: vec![Ground { node: "top".into(), potential: 6.0 }, "bottom".into()],
         outputs: vec![],
+        ..NetworkDefinition::default()
     };
     Solver::from_network(
         Network::new(definition).unwrap(),

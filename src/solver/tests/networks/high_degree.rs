@@ -25,6 +25,7 @@ fn star(ground: Vec<Ground>) -> Solver {
         b: vec![0.0; DEGREE + 1],
         ground,
         outputs: vec![],
+        ..NetworkDefinition::default()
     };
     Solver::from_network(Network::new(definition).unwrap(), Options::default()).unwrap()
 }

@@ -236,6 +236,7 @@ pub(super) fn updates() -> Vec<UpdateRecord> {
 
 fn agent_reports() -> Vec<CostReport> {
     let signed = CostReport {
+        inputs: [].into(),
         agent: "north".to_owned(),
         action: Action::Report,
         sent_at: Some(1_700_000_000_000_002),
