@@ -5,7 +5,7 @@ use std::time::Duration;
 use rand::seq::SliceRandom;
 use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
-use weir_solver::Change;
+use weir_solver::{Change, Input, NetworkDefinition};
 
 use super::membership::Interruptions;
 use super::*;
@@ -19,6 +19,8 @@ struct Session {
     reports: Reports,
     rules: VotingRules,
     b: [f64; 4],
+    /// The value of the input `breaker`, once it has been set.
+    breaker: Option<f64>,
     now: i64,
 }
 
@@ -42,13 +44,26 @@ impl Session {
             let Change::Set(value) = edit.change else { unreachable!() };
             self.b[edit.position.row] = value;
         }
+        if let Some(edits) = update.input_edits() {
+            self.breaker = Some(edits.set[0].1);
+        }
         self.reports.record(&report, votes, SystemVersion(0));
-        assert!(self.reports.is_valid(self.b.len(), None, 64));
+
+        let inputs = vec![Input::new("breaker")];
+        let network = Network::new(NetworkDefinition { order: 4, inputs, ..Default::default() });
+        assert!(self.reports.is_valid(self.b.len(), Some(&network.unwrap()), 64));
         Ok(())
     }
 
     fn report(&mut self, agent: impl ToString, value: f64) {
         self.apply(report(agent, vec![(0, value)])).unwrap();
+    }
+
+    /// Returns the state of the breaker and its quality after a report of it.
+    fn report_breaker(&mut self, agent: &str, state: f64) -> (Option<f64>, InputQuality) {
+        let inputs = [("breaker".to_owned(), state)].into();
+        self.apply(CostReport { inputs, ..report(agent, vec![]) }).unwrap();
+        (self.breaker, self.reports.quality_of(&InputId::named("breaker"), self.rules.aggregation))
     }
 
     fn wait(&mut self, seconds: i64) {
@@ -252,4 +267,29 @@ fn explicit_quorum_of_one_follows_the_last_agent() {
     session.run(&["a"], 400.0, 15);
 
     assert_eq!(session.state(), (400.0, 0));
+}
+
+#[test]
+fn breaker_is_never_half_open() {
+    for aggregation in [CostAggregation::Median, CostAggregation::TrimmedMean] {
+        let mut session = Session::new(aggregation, None);
+        for agent in ["a", "b", "c", "d"] {
+            session.report_breaker(agent, 1.0);
+        }
+
+        assert_eq!(session.report_breaker("a", 0.0), (Some(1.0), InputQuality::Good));
+        assert_eq!(session.report_breaker("b", 0.0), (Some(1.0), InputQuality::NoQuorum));
+        assert_eq!(session.report_breaker("c", 0.0), (Some(0.0), InputQuality::Good));
+    }
+}
+
+#[test]
+fn input_that_has_never_had_a_quorum_stays_doubtful_after_a_withdrawal() {
+    let mut session = Session::new(CostAggregation::Median, None);
+    session.rules.min_reporters = Some(2);
+    session.report_breaker("faulty", 0.0);
+
+    session.apply(CostReport { withdraws: true, ..report("faulty", vec![]) }).unwrap();
+
+    assert_eq!((session.breaker, session.reports.doubtful_count()), (None, 1));
 }

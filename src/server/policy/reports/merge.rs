@@ -75,7 +75,7 @@ impl Reports {
     fn ballot(&self, id: &InputId, rules: VotingRules) -> Ballot {
         let own_quorum = self.record_of(id).and_then(|record| record.min_reporters);
         let votes = self.votes.get(id).cloned().unwrap_or_default();
-        Ballot::new(votes, rules.aggregation, own_quorum.or(rules.min_reporters))
+        Ballot::new(id, votes, rules.aggregation, own_quorum.or(rules.min_reporters))
     }
 
     /// Iterates over the inputs for which the agent has values, if `report` affects all of them.

@@ -15,6 +15,7 @@
 
 use std::time::Duration;
 
+use super::InputId;
 use crate::cost_merge::{AgentValue, CostAggregation};
 
 /// How long a quorum must report without the rest of its fleet before the fleet shrinks to it.
@@ -124,10 +125,13 @@ pub(super) struct Ballot {
     aggregation: CostAggregation,
     /// An explicit quorum.
     min_reporters: Option<usize>,
+    /// Whether the input is more than an entry of `b`.
+    is_declared: bool,
 }
 
 impl Ballot {
     pub(super) fn new(
+        id: &InputId,
         votes: Votes,
         aggregation: CostAggregation,
         min_reporters: Option<u16>,
@@ -139,7 +143,14 @@ impl Ballot {
             reduced_since: None,
             is_doubtful: false,
         });
-        Self { votes, decision, aggregation, min_reporters: min_reporters.map(usize::from) }
+        let is_declared = matches!(id, InputId::Named(_));
+        Self {
+            votes,
+            decision,
+            aggregation,
+            min_reporters: min_reporters.map(usize::from),
+            is_declared,
+        }
     }
 
     /// Replaces an agent's value, and counts the agents that are evidently alive beside it: those that
@@ -224,7 +235,7 @@ impl Ballot {
     /// or `None` if it keeps its own.
     pub(super) fn vote(&mut self, now: i64, time: Option<i64>) -> Option<f64> {
         self.shrink_fleet(now);
-        let aggregate = self.votes.aggregate(self.aggregation).filter(|_| self.has_quorum())?;
+        let aggregate = self.aggregate().filter(|_| self.has_quorum())?;
         let value = match self.tolerated() {
             Some(faulty) => self.confirmed(aggregate, faulty)?,
             None => aggregate,
@@ -232,6 +243,17 @@ impl Ballot {
         self.decision.value = Some(value);
         self.decision.time = time.or(self.decision.time);
         Some(value)
+    }
+
+    /// Returns the aggregate of the values that count. Agents that report only 0 and 1 for a declared input
+    /// report a state, such as that of a breaker. It is that of their majority, and a tie has none: the
+    /// mean of the middle two would be a breaker that is half open.
+    fn aggregate(&self) -> Option<f64> {
+        let aggregate = self.votes.aggregate(self.aggregation)?;
+        let is_state = self.is_declared
+            && self.tolerated().is_some()
+            && self.votes.active().all(|stored| stored.value == 0.0 || stored.value == 1.0);
+        if is_state { (aggregate != 0.5).then(|| aggregate.round()) } else { Some(aggregate) }
     }
 
     /// Returns the value that is closest to `aggregate` among those to which more than `faulty` agents
@@ -260,16 +282,19 @@ impl Ballot {
         }
     }
 
-    /// Returns the new votes, or `None` if all agents have left the entry.
+    /// Returns the new votes, or `None` if all agents have left an input that needs no quorum anymore.
     pub(super) fn finish(mut self) -> Option<Votes> {
         let is_sum = self.aggregation == CostAggregation::Sum;
         if self.votes.values.is_empty() && (is_sum || self.decision.fleet == 0) {
-            return None;
+            let is_awaited = self.is_declared && self.decision.value.is_none();
+            return is_awaited
+                .then_some(Votes { values: vec![], decision: Some(Decision::AWAITED) });
         }
 
         let active = self.votes.active().count();
         let is_stale = active == 0 || (is_sum && active < self.votes.values.len());
-        self.decision.is_doubtful = is_stale || !self.has_quorum() || self.is_unconfirmed();
+        self.decision.is_doubtful =
+            is_stale || !self.has_quorum() || self.aggregate().is_none() || self.is_unconfirmed();
         if active == 0 || !self.has_quorum() {
             self.decision.reduced_since = None;
         }
@@ -284,7 +309,7 @@ impl Ballot {
             return false;
         }
         let Some(value) = self.decision.value else { return true };
-        self.votes.aggregate(self.aggregation).is_some_and(|aggregate| {
+        self.aggregate().is_some_and(|aggregate| {
             (aggregate - value).abs() > MAX_UNCONFIRMED_DEVIATION * aggregate.abs().max(value.abs())
         })
     }
