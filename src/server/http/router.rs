@@ -23,6 +23,7 @@ use crate::websocket;
 /// frequently used come first.
 static LISTED: &[Endpoint] = &[
     costs::UPDATE_COSTS,
+    inputs::SET_INPUTS,
     solution::GET_SOLUTION,
     subscribe::SUBSCRIBE,
     subscribe::SUBSCRIBE_TO_ENTRIES,
@@ -34,6 +35,7 @@ static LISTED: &[Endpoint] = &[
     sessions::GET_RESIDUALS,
     system::GET_SYSTEM,
     system::REPLACE_SYSTEM,
+    inputs::GET_INPUTS,
     outputs::GET_OUTPUTS,
     outputs::REPLACE_OUTPUTS,
     block_solve::SOLVE_BLOCK,

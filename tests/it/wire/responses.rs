@@ -92,7 +92,7 @@ fn acknowledgements() {
         write_acknowledgement(&mut text, Some(line), receipt, outcome);
         text.push(b'\n');
     }
-    let counts = OutcomeCounts { accepted: 2, duplicates: 2, rejected: 1 };
+    let counts = OutcomeCounts { accepted: 2, duplicates: 2, rejected: 1, superseded: 0 };
     write_stream_end(&mut text, counts, None);
     write_stream_end(
         &mut text,
@@ -120,7 +120,7 @@ fn hand_written_acknowledgements_equal_the_derived_form() {
         outcomes.iter().map(|(receipt, outcome)| CostAcknowledgement::new(None, receipt, outcome));
     let derived = CostAcknowledgements {
         r#type: "cost_acknowledgements",
-        counts: OutcomeCounts { accepted: 2, duplicates: 2, rejected: 1 },
+        counts: OutcomeCounts { accepted: 2, duplicates: 2, rejected: 1, superseded: 0 },
         results: results.collect(),
     };
     assert_eq!(lines([array]), lines([to_vec(&derived)]));

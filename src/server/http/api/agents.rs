@@ -127,8 +127,8 @@ async fn change_membership(
     let mut reply = apply_with_retry(access.clone(), session, updates, QUEUE_TIMEOUT).await?;
 
     let verdict = reply.verdicts.pop();
-    match session_outcome(&Receipt::default(), verdict, reply.persistence, access.current_values())
-    {
+    let mut receipt = Receipt::default();
+    match session_outcome(&mut receipt, verdict, reply.persistence, access.current_values()) {
         CostOutcome::Rejected(problem) => Err(HttpProblem(problem)),
         _ => Ok(()),
     }

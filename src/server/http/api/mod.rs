@@ -13,6 +13,7 @@ pub(super) mod entries;
 pub(super) mod examples;
 pub(super) mod feeds;
 pub(super) mod health;
+pub(super) mod inputs;
 pub(super) mod monitoring;
 pub(super) mod outputs;
 pub(super) mod pages;

@@ -212,7 +212,7 @@ impl PutRequest {
 
         let UpdateVerdicts { mut verdicts, persistence } = reply.map_err(Problem::from)?;
         let outcome =
-            session_outcome(&receipt, verdicts.pop(), persistence, access.current_values());
+            session_outcome(&mut receipt, verdicts.pop(), persistence, access.current_values());
         count_outcomes(&access, [&outcome]);
         if let CostOutcome::Rejected(problem) = outcome {
             return Err(HttpProblem(problem));

@@ -10,6 +10,7 @@ use weir_runtime::seeded_bug::SeededBug;
 use weir_session::error::NodeError;
 use weir_session::solve::{SourcedUpdate, UpdateContent};
 use weir_solver::{Network, Solver};
+use weir_store::{Contact, Peer};
 
 use crate::Node;
 use crate::messages::RequireFormat;
@@ -49,9 +50,8 @@ impl Node {
     pub(crate) async fn use_feature(&self, feature: Feature) -> Result<(), NodeError> {
         let format = feature.format();
         let own = self.inner.formats;
-        let incomplete = || NodeError::UpgradeIncomplete { feature: feature.name().into(), format };
         if format > own.newest {
-            return Err(incomplete());
+            return Err(upgrade_incomplete(feature));
         }
 
         let Some(store) = &self.inner.store else { return Ok(()) };
@@ -66,8 +66,23 @@ impl Node {
 
         // Boxed, so that the future of every update does not pay for its size.
         let required = Box::pin(store.address.send(RequireFormat(format))).await??;
-        if format <= required { Ok(()) } else { Err(incomplete()) }
+        if format <= required { Ok(()) } else { Err(upgrade_incomplete(feature)) }
     }
+
+    /// Checks that `peer` can decode a read that needs `feature`. A read leaves nothing in the store,
+    /// so it does not raise the format.
+    pub(crate) fn check_peer_has(&self, peer: Contact, feature: Feature) -> Result<(), NodeError> {
+        let lacks_it =
+            |other: &Peer| other.contact() == peer && other.formats.newest < feature.format();
+        match self.inner.store.as_ref().and_then(|store| store.health.find_peer(lacks_it)) {
+            Some(_) => Err(upgrade_incomplete(feature)),
+            None => Ok(()),
+        }
+    }
+}
+
+fn upgrade_incomplete(feature: Feature) -> NodeError {
+    NodeError::UpgradeIncomplete { feature: feature.name().into(), format: feature.format() }
 }
 
 /// Returns the newest feature that a network needs.

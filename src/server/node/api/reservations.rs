@@ -1,15 +1,18 @@
 //! Reservations of request memory, and the queries whose results grow with a session. Each reserves
 //! an estimate from the session's status first, and corrects it once the result is known.
 
-use weir_policy::ids::SessionId;
+use weir_policy::ids::{SessionId, SystemVersion};
 use weir_policy::request_memory::{MemoryError, Purpose, Reservation};
 use weir_policy::stored_bytes::checkpoint_bytes;
 use weir_protocol::network::outputs::BYTES_PER_OUTPUT;
+use weir_protocol::queries::inputs::InputStatus;
 use weir_protocol::queries::system::SystemSnapshot;
 use weir_protocol::status::SessionStatus;
 use weir_protocol::stream::follow::Follow;
 use weir_session::error::NodeError;
-use weir_session::query::{GetSystem, OutputsResult, Query, Unknowns};
+use weir_session::query::{
+    GetSystem, InputSelection, InputsQuery, InputsResult, OutputsResult, Query, Unknowns,
+};
 use weir_solver::{Id, Network, OutputSelection, OutputValue};
 use weir_swarm::message::SessionRequest;
 
@@ -17,6 +20,9 @@ use crate::Node;
 
 /// Estimated size of an output in a copy of a system, without its name.
 const COPY_BYTES_PER_OUTPUT: u64 = 64;
+
+/// The first reservation for a list of inputs, which suffices for about 1,000 of them.
+const FIRST_INPUT_LIST_BYTES: u64 = 256 << 10;
 
 impl Node {
     /// Returns an empty reservation.
@@ -79,6 +85,31 @@ impl Node {
         Ok((result, memory))
     }
 
+    /// Returns a session's version and its selected inputs, with their reservation.
+    ///
+    /// # Errors
+    /// Also fails if the list does not fit into the budget.
+    pub async fn reserved_inputs(
+        &self,
+        session: SessionId,
+        selection: InputSelection,
+    ) -> Result<(SystemVersion, Vec<InputStatus>, Reservation), NodeError> {
+        let with_reporters = self.caller.session_scope.is_none();
+        let mut memory = self.reservation(Purpose::Response);
+        let mut max_bytes = FIRST_INPUT_LIST_BYTES;
+        loop {
+            memory.resize(max_bytes)?;
+            let query = InputsQuery { selection: selection.clone(), with_reporters, max_bytes };
+            let InputsResult { system_version, bytes, inputs } = self.query(session, query).await?;
+            if let Some(inputs) = inputs {
+                memory.shrink_to(bytes);
+                return Ok((system_version, inputs, memory));
+            }
+            // The list may grow until the next attempt.
+            max_bytes = bytes + bytes / 8;
+        }
+    }
+
     /// Reserves the copy that an export makes of the session with this `status`.
     pub(crate) fn reserve_export_of(
         &self,
@@ -116,6 +147,7 @@ impl Node {
             Query::System(_) => copy_bytes(&status().await?),
             Query::Outputs(OutputSelection::Listed(ids)) => listed_bytes(ids),
             Query::Outputs(_) => outputs_bytes(&status().await?),
+            Query::Inputs(query) => query.max_bytes,
             Query::Solution(read)
                 if read.unknowns == (Unknowns { ids: None, with_labels: true }) =>
             {

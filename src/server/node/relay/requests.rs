@@ -95,6 +95,11 @@ impl Node {
         let Owner::Peer(peer) = owner else {
             return self.request_local(session, request).await.map_err(RelayError::Local);
         };
+        if let SessionRequest::Query(query) = &request
+            && let Some(feature) = query.feature()
+        {
+            self.check_peer_has(peer, feature).map_err(RelayError::Local)?;
+        }
         let is_read_only = request.required_permission() == Permission::Read;
         let response = self.request_peer(relay, peer, Operation::Session(session, request));
         // A read can wait for minutes, so it must not delay a drain.

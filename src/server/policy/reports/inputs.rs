@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use weir_solver::advanced::InputEdits;
 use weir_solver::{Change, Network, Update};
 
-use super::{Decision, Reports, StoredValue, Votes};
+use super::{Decision, Reports, StoredValue, Votes, VotingRules};
 use crate::cost_merge::CostAggregation;
 use crate::lateness::is_late;
 
@@ -134,11 +134,16 @@ impl Reports {
         }
     }
 
-    pub(super) fn record_of(&self, id: &InputId) -> Option<&InputRecord> {
+    fn record_of(&self, id: &InputId) -> Option<&InputRecord> {
         match id {
             InputId::Entry(_) => None,
             InputId::Named(name) => self.records.get(name),
         }
+    }
+
+    /// Returns the explicit quorum of an input: its own, or else that of the session.
+    pub fn quorum_of(&self, id: &InputId, rules: VotingRules) -> Option<u16> {
+        self.record_of(id).and_then(|record| record.min_reporters).or(rules.min_reporters)
     }
 
     /// Returns when the value of an input was measured or, without a timestamp, when it arrived.

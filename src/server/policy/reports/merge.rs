@@ -73,9 +73,8 @@ impl Reports {
     }
 
     fn ballot(&self, id: &InputId, rules: VotingRules) -> Ballot {
-        let own_quorum = self.record_of(id).and_then(|record| record.min_reporters);
         let votes = self.votes.get(id).cloned().unwrap_or_default();
-        Ballot::new(id, votes, rules.aggregation, own_quorum.or(rules.min_reporters))
+        Ballot::new(id, votes, rules.aggregation, self.quorum_of(id, rules))
     }
 
     /// Iterates over the inputs for which the agent has values, if `report` affects all of them.

@@ -5,6 +5,7 @@
 //! and when it is applied.
 
 mod edits;
+mod input_values;
 mod lines;
 mod npz;
 mod receipt;
@@ -13,15 +14,16 @@ mod response;
 mod update;
 
 pub use edits::{EditCounts, Edits, SparseMatrix, SparseVector};
+pub use input_values::{InputValues, read_input_values};
 pub use lines::{Line, LineBuffer};
-pub use receipt::{CurrentValues, Receipt};
+pub use receipt::{CurrentValues, Layout, Receipt};
 pub use report::{ReportBody, signed_bytes};
 pub use response::{
     CostAcknowledgement, CostAcknowledgements, CostOutcome, CostResponse, CostStreamEnd,
     CostStreamLine, OutcomeCounts, write_acknowledgement, write_acknowledgements, write_stream_end,
 };
 use schemars::JsonSchema;
-pub use update::{CostUpdate, Propagation, Target, UpdateBody, idempotency_key};
+pub use update::{CostUpdate, Propagation, Target, Time, UpdateBody, idempotency_key};
 use weir_policy::ids::{SessionName, UpdateKey};
 
 use crate::parse::Json;

@@ -30,6 +30,35 @@ pub struct Receipt {
     /// the locations of the update's errors.
     pub pointer: String,
     pub counts: EditCounts,
+    pub layout: Layout,
+    /// The number of the update's values that were skipped, because there are newer ones.
+    pub superseded: usize,
+}
+
+/// Where a request has the values of inputs and their timestamp.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum Layout {
+    /// In the fields of an update or a report.
+    #[default]
+    Fields,
+    /// The values are the whole body, and the timestamp is in the URL.
+    InputValues,
+}
+
+impl Layout {
+    pub(super) fn inputs_pointer(self) -> &'static str {
+        match self {
+            Self::Fields => "/inputs",
+            Self::InputValues => "",
+        }
+    }
+
+    pub(super) fn timestamp_pointer(self) -> &'static str {
+        match self {
+            Self::Fields => "/timestamp",
+            Self::InputValues => "?timestamp",
+        }
+    }
 }
 
 /// Whether the problem for a rejected update may reveal current values of `A` and `b`.
@@ -102,7 +131,9 @@ impl Receipt {
             }
             // The edges are given as columns, so no pointer selects one of them.
             NetworkField::AddEdges => "/add_edges".to_owned(),
-            NetworkField::Inputs | NetworkField::InputValues => "/inputs".to_owned(),
+            NetworkField::Inputs | NetworkField::InputValues => {
+                self.layout.inputs_pointer().to_owned()
+            }
             NetworkField::Selection => format!("/local_costs/indices/{index}"),
         };
 

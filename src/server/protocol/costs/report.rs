@@ -162,9 +162,9 @@ impl Receipt {
     /// Returns the problem for a rejected cost report, or for an update that edits entries of `b`
     /// that are controlled by agents' reports.
     pub fn report_problem(&self, error: ReportError) -> Problem {
-        let field_problem = |kind, field: &str, expected: &str, found: String| {
+        let field_problem = |kind, pointer: &str, expected: &str, found: String| {
             let error =
-                FieldError { pointer: format!("/{field}"), expected: expected.to_owned(), found };
+                FieldError { pointer: pointer.to_owned(), expected: expected.to_owned(), found };
             self.problem(kind, [error])
         };
         match error {
@@ -176,7 +176,7 @@ impl Receipt {
             }
             ReportError::UnknownAgent { agent } => field_problem(
                 ProblemKind::UnknownAgent,
-                "node_id",
+                "/node_id",
                 "a registered agent",
                 format!("`{agent}`"),
             )
@@ -189,7 +189,7 @@ impl Receipt {
                 let found = if is_signed { "an invalid signature" } else { "nothing" };
                 field_problem(
                     ProblemKind::InvalidSignature,
-                    "signature",
+                    "/signature",
                     expected,
                     found.to_owned(),
                 )
@@ -200,7 +200,7 @@ impl Receipt {
             }
             ReportError::TooManyAgents { limit } => field_problem(
                 ProblemKind::TooManyAgents,
-                "node_id",
+                "/node_id",
                 &format!("one of the session's {limit} active agents"),
                 "an additional agent".to_owned(),
             )
@@ -214,21 +214,21 @@ impl Receipt {
             }
             ReportError::Removed { agent } => field_problem(
                 ProblemKind::AgentRemoved,
-                "node_id",
+                "/node_id",
                 "an agent that has not been removed",
                 format!("`{agent}`"),
             )
             .with_hint("ask an administrator to readmit it with `POST /api/v1/swarm/join`"),
             ReportError::KeyInUse { other } => {
                 let found = format!("an agent whose key has already reported as `{other}`");
-                field_problem(ProblemKind::AgentConflict, "node_id", "one name per key", found)
+                field_problem(ProblemKind::AgentConflict, "/node_id", "one name per key", found)
                     .with_hint("send a report with `\"withdraw\": true` under that name first")
             }
             ReportError::Outdated { latest, found } => {
                 let [latest, found] =
                     [latest, found].map(|time| format!("{} ms", time as f64 / 1e3));
                 let expected = format!("a time after the agent's latest report ({latest})");
-                field_problem(ProblemKind::UpdateTooOld, "timestamp", &expected, found)
+                field_problem(ProblemKind::UpdateTooOld, "/timestamp", &expected, found)
                     .with_hint("report the current values with a later `timestamp`")
             }
             ReportError::ClockSkew(skew) => {
@@ -238,15 +238,15 @@ impl Receipt {
                 );
                 field_problem(
                     ProblemKind::InvalidRequest,
-                    "timestamp",
+                    self.layout.timestamp_pointer(),
                     &expected,
                     format!("a time {} s ahead", skew.as_secs()),
                 )
-                .with_hint("synchronize the agent's clock")
+                .with_hint("synchronize the sender's clock")
             }
             ReportError::Confidence(found) => field_problem(
                 ProblemKind::InvalidRequest,
-                "computation_confidence",
+                "/computation_confidence",
                 "a number from 0 to 1",
                 format!("{found:?}"),
             ),
@@ -257,7 +257,7 @@ impl Receipt {
                 let found = format!("`{name}`, reported by {}", quote_names(&agents));
                 field_problem(
                     ProblemKind::ReportedCosts,
-                    "inputs",
+                    self.layout.inputs_pointer(),
                     "inputs that no agent reports",
                     found,
                 )

@@ -6,7 +6,7 @@ use weir_policy::durability::Persistence;
 use weir_policy::ids::{FeedName, FeedPosition, SessionName, SystemVersion, UpdateKey};
 
 use crate::costs::Receipt;
-use crate::json::{JsonObject, to_vec};
+use crate::json::{JsonObject, is_default, to_vec};
 use crate::problem::Problem;
 use crate::problem::warning::Warning;
 
@@ -65,10 +65,15 @@ pub struct OutcomeCounts {
     pub accepted: u64,
     pub duplicates: u64,
     pub rejected: u64,
+    /// Number of values in the accepted updates that were skipped, because there are newer ones.
+    /// Present if there are any.
+    #[serde(skip_serializing_if = "is_default")]
+    pub superseded: u64,
 }
 
 impl OutcomeCounts {
-    pub fn record(&mut self, outcome: &CostOutcome) {
+    pub fn record(&mut self, receipt: &Receipt, outcome: &CostOutcome) {
+        self.superseded += receipt.superseded as u64;
         match outcome {
             CostOutcome::Accepted(..) | CostOutcome::Published(..) => self.accepted += 1,
             CostOutcome::Duplicate(..) | CostOutcome::AlreadyPublished(..) => self.duplicates += 1,
@@ -100,6 +105,10 @@ pub struct CostAcknowledgement<'a> {
     system_version: Option<SystemVersion>,
     #[serde(skip_serializing_if = "Option::is_none")]
     position: Option<FeedPosition>,
+    /// Number of the update's values that were skipped, because there are newer ones. Present if
+    /// there are any.
+    #[serde(skip_serializing_if = "is_default")]
+    superseded: usize,
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(extend("enum" = ["durable", "pending"]))]
     durability: Option<&'static str>,
@@ -116,7 +125,7 @@ pub struct CostAcknowledgement<'a> {
 
 impl<'a> CostAcknowledgement<'a> {
     pub fn new(line: Option<u64>, receipt: &'a Receipt, outcome: &'a CostOutcome) -> Self {
-        let Receipt { session, feed, key, warnings, settled, pointer: _, counts: _ } = receipt;
+        let Receipt { session, feed, key, warnings, settled, superseded, .. } = receipt;
         let (sequence, update_id) = match key {
             Some(UpdateKey::Sequence(sequence)) => (Some(*sequence), None),
             Some(UpdateKey::Id(id)) => (None, Some(&**id)),
@@ -146,6 +155,7 @@ impl<'a> CostAcknowledgement<'a> {
             status,
             system_version: outcome.version(),
             position: outcome.position(),
+            superseded: *superseded,
             durability,
             durable_within_ms: delay.map(|delay| delay.as_millis().try_into().unwrap_or(u64::MAX)),
             problem,
@@ -167,6 +177,7 @@ impl<'a> CostAcknowledgement<'a> {
             status,
             system_version,
             position,
+            superseded,
             durability,
             durable_within_ms,
             problem,
@@ -197,6 +208,9 @@ impl<'a> CostAcknowledgement<'a> {
         }
         if let Some(position) = position {
             object.integer("position", position.0);
+        }
+        if superseded > 0 {
+            object.integer("superseded", superseded as u64);
         }
         if let Some(durability) = durability {
             object.plain_text("durability", durability.as_bytes());
@@ -274,8 +288,8 @@ pub fn write_acknowledgement(
 /// outcome, then each update's acknowledgement.
 pub fn write_acknowledgements(out: &mut Vec<u8>, outcomes: &[(Receipt, CostOutcome)]) {
     let mut counts = OutcomeCounts::default();
-    for (_, outcome) in outcomes {
-        counts.record(outcome);
+    for (receipt, outcome) in outcomes {
+        counts.record(receipt, outcome);
     }
     let mut object = JsonObject::open(out);
     object.plain_text("type", b"cost_acknowledgements").fields(&counts);

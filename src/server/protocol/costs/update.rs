@@ -147,7 +147,7 @@ impl UpdateBody {
 
 impl Time {
     /// Returns the microseconds since the Unix epoch.
-    fn to_microseconds(&self, findings: &mut Findings) -> Option<i64> {
+    pub fn to_microseconds(&self, findings: &mut Findings) -> Option<i64> {
         match self {
             Self::Milliseconds(milliseconds) => Some((1_000.0 * milliseconds) as i64),
             Self::Text(text) => parse_timestamp_micros(text).or_else(|| {

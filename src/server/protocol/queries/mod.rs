@@ -2,6 +2,7 @@
 
 pub mod block;
 pub mod entries;
+pub mod inputs;
 pub mod picture;
 pub mod sensitivities;
 pub mod system;

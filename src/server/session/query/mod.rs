@@ -3,13 +3,16 @@
 //! A new read is one line in the table below, and one arm in `Solve::run_query`. It then runs in
 //! the first quantum after all earlier updates, and any node of a cluster can serve it.
 
+mod inputs;
 mod solution;
 
 use std::time::Duration;
 
+pub use inputs::{InputSelection, InputsQuery, InputsResult};
 use serde::{Deserialize, Serialize};
 pub use solution::{ReadResult, ReadSolution, SolutionState, Unknowns};
 use weir_layout::picture::Picture;
+use weir_policy::formats::Feature;
 use weir_policy::ids::{SystemVersion, UpdateSource};
 use weir_policy::verification::Verdict;
 use weir_protocol::json::is_default;
@@ -99,6 +102,8 @@ queries! {
     "agents" Agents(GetAgents) -> Vec<AgentStatus>;
     /// A copy of `A` and `b`.
     "system" System(GetSystem) -> SystemSnapshot;
+    /// The values of inputs, with their reporters and quality.
+    "inputs" Inputs(InputsQuery) -> InputsResult;
     /// A check of `x` against the recomputed residuals of some rows. Not sent between nodes.
     #[serde(skip)]
     "probes" Probes(RowSample) -> ProbeResult;
@@ -117,6 +122,11 @@ impl Query {
     /// Returns whether the session runs the query on a worker, after all earlier updates.
     pub fn needs_worker(&self) -> bool {
         !matches!(self, Self::Status(_) | Self::Labels(_) | Self::Solution(_))
+    }
+
+    /// Returns the feature without which a node cannot decode the query.
+    pub fn feature(&self) -> Option<Feature> {
+        matches!(self, Self::Inputs(_)).then_some(Feature::Inputs)
     }
 
     /// Returns whether every index in the query is less than `unknowns`.

@@ -6,6 +6,7 @@
 mod correction;
 mod estimates;
 mod growth;
+mod input_list;
 mod inputs;
 mod memory;
 mod publish;

@@ -81,6 +81,7 @@ impl Solve {
             // The outputs of a system that is not solved may need a factorization.
             Query::Outputs(_) if !self.solver.is_settled() => ANALYSIS_PASSES * self.copy_work(),
             Query::Agents(_) => self.agent_list_work(),
+            Query::Inputs(query) => self.input_list_work(&query.selection),
             Query::AnyApplied(sources) => sources.len() as u64,
             _ => self.copy_work(),
         });
@@ -155,6 +156,11 @@ impl Solve {
                 );
                 stopwatch.lap(Work { nonzeros: self.agent_list_work(), flops: 0 });
                 Ok(QueryResult::Agents(Box::new(list)))
+            }
+            Query::Inputs(query) => {
+                let result = self.list_inputs(query, agents.voting);
+                stopwatch.lap(Work { nonzeros: self.input_list_work(&query.selection), flops: 0 });
+                result.map(Box::new).map(QueryResult::Inputs).map_err(NodeError::from)
             }
             Query::AnyApplied(sources) => {
                 // The content only tells a duplicate from a conflict, and neither is new.

@@ -195,11 +195,10 @@ impl State {
     fn query_rejection(&self, query: &Query) -> Option<NodeError> {
         let error = match (query, &self.lifecycle) {
             (Query::Entries(_) | Query::Record(_) | Query::Agents(_), _) => self.update_rejection(),
-            (Query::Probes(_) | Query::Outputs(_), Lifecycle::Ended { reason, .. })
-                if self.stream.live && reason.is_expiry() =>
-            {
-                Some(NodeError::Ended)
-            }
+            (
+                Query::Probes(_) | Query::Outputs(_) | Query::Inputs(_),
+                Lifecycle::Ended { reason, .. },
+            ) if self.stream.live && reason.is_expiry() => Some(NodeError::Ended),
             (_, lifecycle) => match lifecycle {
                 Lifecycle::Local(_) | Lifecycle::OnWorker(_) | Lifecycle::Lost => None,
                 Lifecycle::Ended { .. } if self.can_verify() => None,

@@ -41,10 +41,10 @@ pub async fn apply_single(
     update: CostUpdate,
     timeout: Duration,
 ) -> (Receipt, CostOutcome) {
-    let (target, update, receipt) = split_update(update);
+    let (target, update, mut receipt) = split_update(update);
     let outcome = match deliver(access.clone(), target, vec![update], timeout).await {
         BatchResult::Session(Ok(UpdateVerdicts { verdicts, persistence }), values) => {
-            session_outcome(&receipt, verdicts.into_iter().next(), persistence, values)
+            session_outcome(&mut receipt, verdicts.into_iter().next(), persistence, values)
         }
         BatchResult::Session(Err(error), _) => CostOutcome::Rejected(Box::new(error.into())),
         BatchResult::Feed(published) => feeds::feed_outcome(&receipt, 0, &published),
@@ -132,16 +132,18 @@ pub(crate) async fn apply_with_retry(
     node.apply_updates(session, updates).await
 }
 
-/// Converts a session's verdict on an update to the outcome that its sender receives.
+/// Converts a session's verdict on an update to the outcome that its sender receives, and records
+/// the number of superseded values in `receipt`.
 pub(crate) fn session_outcome(
-    receipt: &Receipt,
+    receipt: &mut Receipt,
     verdict: Option<UpdateVerdict>,
     persistence: Option<Persistence>,
     values: CurrentValues,
 ) -> CostOutcome {
     let reject = |problem| CostOutcome::Rejected(Box::new(problem));
     match verdict {
-        Some(UpdateVerdict::Accepted { system_version, .. }) => {
+        Some(UpdateVerdict::Accepted { system_version, superseded }) => {
+            receipt.superseded = superseded;
             CostOutcome::Accepted(system_version, persistence)
         }
         Some(UpdateVerdict::Duplicate { system_version }) => {

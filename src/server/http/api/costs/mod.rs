@@ -7,6 +7,7 @@ mod params;
 mod pending_updates;
 mod proxy_stall;
 mod stream;
+mod syntax;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -22,7 +23,7 @@ use weir_policy::ids::{SessionName, SystemVersion};
 use weir_policy::request_memory::Reservation;
 use weir_protocol::costs::{
     CostBody, CostOutcome, CostRequest, CostResponse, CostStreamLine, CostUpdate, ParsedUpdate,
-    Receipt, UpdateBody, read_body, write_acknowledgement, write_acknowledgements,
+    Receipt, UpdateBody, write_acknowledgement, write_acknowledgements,
 };
 use weir_protocol::json::MAX_ERRORS;
 use weir_protocol::problem::warning::Warning;
@@ -33,10 +34,12 @@ use weir_session::query::Unknowns;
 use crate::access::{Access, AccessRule};
 pub use crate::api::costs::delivery::{apply_single, count_outcomes};
 pub(crate) use crate::api::costs::delivery::{apply_with_retry, deliver, session_outcome};
-use crate::api::costs::params::{CostParams, SessionParams, SwarmParams};
+pub(crate) use crate::api::costs::params::{CostParams, InputParams};
+use crate::api::costs::params::{SessionParams, SwarmParams};
 pub(crate) use crate::api::costs::pending_updates::{CompletedUpdate, PendingUpdates};
 use crate::api::costs::stream::handle_ndjson;
 pub(crate) use crate::api::costs::stream::serve_in_memory;
+use crate::api::costs::syntax::Syntax;
 use crate::api::download::{json_head, reserved_response};
 use crate::endpoint::Endpoint;
 use crate::error::HttpProblem;
@@ -44,7 +47,7 @@ use crate::openapi::{Operation, Tag};
 use crate::request::body::{BodyKind, content_format};
 use crate::request::negotiation::negotiate;
 use crate::request::params::{IDEMPOTENCY_KEY, parse_session_name};
-use crate::request::raw::{BYTES_PER_ERROR, estimate_npz_update_bytes, estimate_update_bytes};
+use crate::request::raw::{BYTES_PER_ERROR, estimate_npz_update_bytes};
 
 /// Memory for the outcome of one update and its text, apart from its errors and warnings.
 const BYTES_PER_OUTCOME: u64 = 1_024;
@@ -141,7 +144,8 @@ async fn update_costs(
     handle_updates(request, payload, access, params).await
 }
 
-async fn handle_updates(
+/// Applies the updates in a body or a stream, and acknowledges them.
+pub(crate) async fn handle_updates(
     request: HttpRequest,
     payload: Payload,
     access: Access,
@@ -153,13 +157,14 @@ async fn handle_updates(
     }
     let access = access.at_least(params.write.at_least);
 
-    let (kind, encoding) = content_format(&request, &BodyKind::FOR_UPDATES)?;
-    let session = params.session;
+    let (kind, encoding) = content_format(&request, params.syntax.body_kinds())?;
     if kind == BodyKind::Numpy {
         return handle_npz(&request, payload, &access, params).await;
     }
 
-    if params.write.source.is_some() && !request.headers().contains_key(IDEMPOTENCY_KEY) {
+    let has_key_in_url =
+        params.write.source.is_some() && !request.headers().contains_key(IDEMPOTENCY_KEY);
+    if has_key_in_url && matches!(params.syntax, Syntax::Updates { .. }) {
         let detail = "the query parameters `source_node`, `sequence` and `update_id` apply only \
                       to NumPy archives; with JSON, set them in the update itself";
         return Err(Problem::new(ProblemKind::InvalidQuery, detail).into());
@@ -168,7 +173,7 @@ async fn handle_updates(
     if kind == BodyKind::Ndjson {
         check_stream_params(&params)?;
         negotiate(&request, &["application/x-ndjson"])?;
-        if let Some(session) = session {
+        if let Some(session) = params.session() {
             check_accepts_updates(&access, session).await?;
         }
         let permit = access.acquire_stream_permit()?;
@@ -176,10 +181,11 @@ async fn handle_updates(
     }
 
     negotiate(&request, &["application/json"])?;
-    let decode = move |body: &[u8]| read_body(body, session);
+    let syntax = params.syntax;
+    let decode = move |body: &[u8]| syntax.read_body(body);
     let decoder = &access.decoder;
     let received =
-        decoder.read_and_decode(&request, payload, encoding, estimate_update_bytes, decode).await;
+        decoder.read_and_decode(&request, payload, encoding, syntax.estimator(), decode).await;
     let (received, memory) = received.inspect_err(|problem| count_unreadable(&access, problem))?;
     access.revalidate().await?;
 
@@ -198,8 +204,14 @@ async fn handle_updates(
 
 /// Rejects the parameters that do not apply to a stream of updates.
 fn check_stream_params(params: &CostParams) -> Result<(), Problem> {
-    if params.write.source.is_some() {
-        return Err(misplaced_header());
+    match (&params.write.source, params.syntax) {
+        (None, _) => {}
+        (Some(_), Syntax::Updates { .. }) => return Err(misplaced_header()),
+        (Some(_), Syntax::InputValues { .. }) => {
+            let detail = "a stream of values takes no idempotency key";
+            return Err(Problem::new(ProblemKind::InvalidRequest, detail)
+                .with_hint("remove it, or stream updates with keys of their own to `/costs`"));
+        }
     }
     if params.write.wait.is_some() {
         let detail = "`wait_ms` is not supported with NDJSON; remove it, or send a single update \
@@ -224,7 +236,7 @@ async fn handle_npz(
     params: CostParams,
 ) -> Result<HttpResponse, HttpProblem> {
     negotiate(request, &["application/json"])?;
-    let session = params.session.ok_or_else(|| {
+    let session = params.session().ok_or_else(|| {
         Problem::new(
             ProblemKind::InvalidQuery,
             "an update in a NumPy archive needs a target session",
@@ -280,7 +292,7 @@ async fn wait_until_settled(
     let Some(wait) = params.write.wait else { return };
 
     let accepted_version = |receipt: &Receipt, outcome: &CostOutcome| {
-        Some((receipt.session.or(params.session)?, outcome.version()?))
+        Some((receipt.session.or(params.session())?, outcome.version()?))
     };
 
     // Wait for the latest version of each session and epoch: a solved version in a later epoch does

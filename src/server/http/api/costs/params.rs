@@ -4,9 +4,11 @@ use actix_web::HttpRequest;
 use schemars::JsonSchema;
 use serde::Deserialize;
 use weir_policy::ids::SessionName;
+use weir_protocol::costs::Time;
 use weir_protocol::parse::Findings;
 use weir_protocol::problem::Problem;
 
+use crate::api::costs::syntax::Syntax;
 use crate::request::params::{WriteOptions, WriteParams, query};
 
 /// The parameters of updates to the session in the path.
@@ -28,6 +30,17 @@ pub(crate) struct SwarmParams {
     others: SessionParams,
 }
 
+/// The parameters of new values of inputs.
+#[derive(Debug, Deserialize, JsonSchema)]
+pub(crate) struct InputParams {
+    /// When the values were measured, as an RFC 3339 string or milliseconds since the Unix epoch. A
+    /// value is skipped if its input has a newer one, from any sender. It applies to all lines of a
+    /// stream.
+    timestamp: Option<Time>,
+    #[serde(flatten)]
+    others: SessionParams,
+}
+
 /// Whether the server acknowledges every update in an NDJSON request stream, or only the rejected
 /// ones.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Deserialize, JsonSchema)]
@@ -44,8 +57,7 @@ pub(crate) enum AckMode {
 /// The validated URL of a request with updates.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct CostParams {
-    /// The target session of all updates. If `None`, each update specifies its own target.
-    pub session: Option<SessionName>,
+    pub syntax: Syntax,
     pub acknowledge: AckMode,
     pub write: WriteOptions,
 }
@@ -66,7 +78,8 @@ impl CostParams {
                         "nothing",
                     );
                 }
-                Some(Self { session, acknowledge: params.acknowledge.unwrap_or_default(), write })
+                let syntax = Syntax::Updates { session };
+                Some(Self { syntax, acknowledge: params.acknowledge.unwrap_or_default(), write })
             };
         match session {
             Some(_) => query(request).read(|params, findings| validate(params, session, findings)),
@@ -74,5 +87,22 @@ impl CostParams {
                 validate(params.others, params.session_id, findings)
             }),
         }
+    }
+
+    /// Parses the query parameters of a request that sets inputs of `session`.
+    pub(crate) fn for_inputs(request: &HttpRequest, session: SessionName) -> Result<Self, Problem> {
+        query(request).read(|InputParams { timestamp, others }, findings| {
+            let time = timestamp.and_then(|time| time.to_microseconds(findings));
+            Some(Self {
+                syntax: Syntax::InputValues { session, time },
+                acknowledge: others.acknowledge.unwrap_or_default(),
+                write: others.write.validate(request, findings),
+            })
+        })
+    }
+
+    /// Returns the target session of all updates. If `None`, each update specifies its own target.
+    pub(super) fn session(&self) -> Option<SessionName> {
+        self.syntax.session()
     }
 }

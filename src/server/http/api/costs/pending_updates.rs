@@ -296,7 +296,7 @@ impl PendingUpdates {
             let slot = &mut self.slots[index];
             slot.outcome = Some(match &batch_problem {
                 Some(problem) => CostOutcome::Rejected(Box::new(problem.clone())),
-                None => session_outcome(&slot.receipt, verdicts.next(), persistence, values),
+                None => session_outcome(&mut slot.receipt, verdicts.next(), persistence, values),
             });
         }
     }

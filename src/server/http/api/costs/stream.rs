@@ -18,7 +18,7 @@ use tokio::sync::mpsc;
 use weir_policy::request_memory::{Purpose, Reservation};
 use weir_protocol::costs::{
     CostOutcome, InvalidUpdate, Line, LineBuffer, MAX_LINE_BYTES, OutcomeCounts, ParsedUpdate,
-    Receipt, read_line, write_acknowledgement, write_stream_end,
+    Receipt, write_acknowledgement, write_stream_end,
 };
 use weir_protocol::problem::{Problem, ProblemKind};
 use weir_runtime::clock::Sleep;
@@ -33,7 +33,6 @@ use crate::api::costs::proxy_stall::{PauseLimit, proxy_stalled};
 use crate::middleware::unread_body::{LINGER, discard_body};
 use crate::request::body::BodyMeter;
 use crate::request::decoder::MAX_INLINE_DECODE_BYTES;
-use crate::request::raw::estimate_update_bytes;
 use crate::transport::abortable_body::AbortOnDrop;
 use crate::transport::chunk_source::CHUNK_BYTES;
 use crate::transport::connection::{Connection, StreamGuard};
@@ -215,7 +214,7 @@ impl CostStream {
     async fn run(&mut self) -> Result<Option<Problem>, Disconnected> {
         loop {
             let fatal_error = self.flush_pending().await?;
-            if fatal_error.is_some() && self.params.session.is_some() {
+            if fatal_error.is_some() && self.params.session().is_some() {
                 return Ok(fatal_error);
             }
             if self.is_body_finished && self.pending.is_empty() {
@@ -373,14 +372,14 @@ impl CostStream {
     /// Parses and queues the line that `chunk` completes, if any. `chunk` has at most one newline.
     /// `None` flushes the last, unterminated line.
     async fn read_line_part(&mut self, chunk: Option<&[u8]>) -> Result<(), Problem> {
-        let session = self.params.session;
+        let syntax = self.params.syntax;
         let mut completed = None;
         let on_line = |line: Line<'_>| {
             let parsed = match line.text {
                 Some(text) if text.len() > MAX_INLINE_DECODE_BYTES => {
                     SplitLine::Large(text.to_vec())
                 }
-                Some(text) => SplitLine::Parsed(read_line(text, session)),
+                Some(text) => SplitLine::Parsed(syntax.read_line(text)),
                 None => SplitLine::Parsed(Err(InvalidUpdate::boxed(
                     Receipt::default(),
                     line_too_long(),
@@ -399,8 +398,8 @@ impl CostStream {
                 SplitLine::Large(text) => {
                     self.access
                         .decoder
-                        .decode_message(text, estimate_update_bytes, move |text| {
-                            read_line(text, session)
+                        .decode_message(text, syntax.estimator(), move |text| {
+                            syntax.read_line(text)
                         })
                         .await?
                 }
@@ -436,7 +435,7 @@ impl CostStream {
         let mut text =
             Vec::with_capacity(CHUNK_BYTES.min(ACKNOWLEDGEMENT_CAPACITY * completed.len()));
         for CompletedUpdate { line, mut receipt, outcome } in completed {
-            self.counts.record(&outcome);
+            self.counts.record(&receipt, &outcome);
             let is_rejected = matches!(outcome, CostOutcome::Rejected(_));
             if self.params.acknowledge == AckMode::Rejected && !is_rejected {
                 continue;
