@@ -57,7 +57,8 @@ async fn run(mut call: Call) -> Outcome {
 }
 
 fn describe(response: &SensitivitiesResponse) -> String {
-    let SensitivitiesResponse { session_id, system_version, sensitivities } = response;
+    let SensitivitiesResponse { session_id, system_version, doubtful_inputs: _, sensitivities } =
+        response;
     let weir_solver::Sensitivities { output, b, edges, entries, inputs: _ } = sensitivities;
     let version = system_version.0;
     let output = describe_value(output);

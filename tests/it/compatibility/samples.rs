@@ -80,6 +80,7 @@ fn systems_are_linked_as_csr_arrays() {
         matrix: matrix.unwrap(),
         b: vec![5.0, 6.0],
         network: None,
+        doubtful_inputs: 0,
     };
     let arrays = json!([[0, 2, 3], [0, 1, 1], [4.0, 1.0, 3.0]]);
     assert_linked_as(snapshot, json!({ "system_version": 9, "matrix": arrays, "b": [5.0, 6.0] }));

@@ -141,6 +141,7 @@ pub(super) fn verification_result() -> VerificationResult {
 pub(super) fn outputs() -> WatchedOutputs {
     WatchedOutputs {
         memory: None,
+        doubtful_inputs: 2,
         outputs: vec![OutputValue {
             name: "L2".to_owned(),
             value: Some(1.0),

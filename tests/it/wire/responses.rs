@@ -189,6 +189,7 @@ fn single_entries() {
             system_version,
             converged: true,
             missed_feed_updates: false,
+            doubtful_inputs: 0,
         },
         entries: vec![
             (entry(Some(3.0), BoundKind::Estimated, f64::INFINITY), elapsed),

@@ -73,9 +73,9 @@ pub async fn compute_sensitivities<T: Send + 'static>(
     convert: fn(SensitivitiesResponse, Reservation) -> Result<T, Problem>,
 ) -> Result<T, Problem> {
     query_snapshot(access, session, move |snapshot, cancel| {
-        let FactorizedSnapshot { what_if, version, mut memory } = snapshot;
+        let FactorizedSnapshot { what_if, version, doubtful_inputs, mut memory } = snapshot;
         memory.grow(request.memory_bytes(what_if.network()))?;
-        convert(request.evaluate(&what_if, name, version, cancel)?, memory)
+        convert(request.evaluate(&what_if, name, version, doubtful_inputs, cancel)?, memory)
     })
     .await
 }

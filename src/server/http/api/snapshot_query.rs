@@ -20,6 +20,7 @@ use crate::request::params::VersionParams;
 pub(super) struct FactorizedSnapshot {
     pub what_if: Arc<WhatIf>,
     pub version: SystemVersion,
+    pub doubtful_inputs: usize,
     /// Covers `what_if`. The query adds its own memory.
     pub memory: Reservation,
 }
@@ -40,7 +41,7 @@ where
 
     // This is awaited only once a compute slot is free, so that queued requests hold no snapshot.
     let take_snapshot = async {
-        let (SystemSnapshot { system_version, matrix, b, network }, mut memory) =
+        let (SystemSnapshot { system_version, matrix, b, network, doubtful_inputs }, mut memory) =
             access.node.reserved_system(session).await?;
         check_no_feed_gap(&access.node.status(session).await?)?;
         let cached = memory.cached::<WhatIf>(session);
@@ -65,7 +66,10 @@ where
                 memory.cache(session, Arc::clone(&what_if), what_if.memory_bytes());
             }
 
-            query(FactorizedSnapshot { what_if, version: system_version, memory }, &cancel)
+            query(
+                FactorizedSnapshot { what_if, version: system_version, doubtful_inputs, memory },
+                &cancel,
+            )
         };
         Ok(factorize_and_query)
     };

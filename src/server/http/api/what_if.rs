@@ -117,7 +117,7 @@ impl WhatIfRun {
         // Covers the request while it waits for a compute slot.
         let request_memory = access.node.reserve(Purpose::Response, request.memory_bytes)?;
         query_snapshot(access, session, move |snapshot, _cancel| {
-            let FactorizedSnapshot { what_if, version, mut memory } = snapshot;
+            let FactorizedSnapshot { what_if, version, doubtful_inputs, mut memory } = snapshot;
             drop(request_memory);
 
             // The setup reads all outputs once.
@@ -126,7 +126,8 @@ impl WhatIfRun {
                 network.memory_bytes() + BYTES_PER_OUTPUT * network.output_count() as u64;
             memory.resize(Screening::setup_bytes(&what_if, &request) + base_bytes)?;
 
-            let screening = Screening::new(what_if, request, name, version, memory.limit_bytes())?;
+            let screening = Screening::new(what_if, request, name, version, memory.limit_bytes())?
+                .with_doubtful_inputs(doubtful_inputs);
             memory.resize(screening.memory_bytes())?;
             Ok(Self { screening, memory })
         })

@@ -6,6 +6,7 @@ use serde_json::{Value, json};
 use weir_policy::ids::{SessionName, SystemVersion};
 use weir_solver::{CancelToken, Network, Sensitivities, WhatIf};
 
+use crate::json::is_default;
 use crate::parse::Json;
 use crate::problem::Problem;
 use crate::queries::what_if::query_problem;
@@ -60,12 +61,13 @@ impl SensitivitiesRequest {
         what_if: &WhatIf,
         session_id: SessionName,
         system_version: SystemVersion,
+        doubtful_inputs: usize,
         cancel: &CancelToken,
     ) -> Result<SensitivitiesResponse, Problem> {
         let sensitivities = what_if
             .sensitivities(&self.output.0, self.largest(), cancel)
             .map_err(|error| query_problem(&error, "/output"))?;
-        Ok(SensitivitiesResponse { session_id, system_version, sensitivities })
+        Ok(SensitivitiesResponse { session_id, system_version, doubtful_inputs, sensitivities })
     }
 }
 
@@ -74,6 +76,9 @@ impl SensitivitiesRequest {
 pub struct SensitivitiesResponse {
     pub session_id: SessionName,
     pub system_version: SystemVersion,
+    /// Number of inputs that are stale or lack a quorum. Present if there are any.
+    #[serde(skip_serializing_if = "is_default")]
+    pub doubtful_inputs: usize,
     #[serde(flatten)]
     pub sensitivities: Sensitivities,
 }

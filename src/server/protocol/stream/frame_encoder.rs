@@ -8,7 +8,6 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use serde::Serialize;
-use weir_solver::OutputValue;
 
 use crate::json::{write_f64, write_u64};
 use crate::stream::format::StreamFormat;
@@ -16,6 +15,7 @@ use crate::stream::frame::{Frame, FrameBody, IterationUpdate, Solution, XPartial
 use crate::stream::ndjson;
 use crate::stream::published_frames::{MAX_SHARED_ENTRIES, PublishedFrames};
 use crate::stream::sse;
+use crate::stream::watch::WatchedOutputs;
 
 /// Typical length of an encoded frame, used to preallocate buffers.
 const TYPICAL_LINE_BYTES: usize = 600;
@@ -86,7 +86,7 @@ impl FrameEncoder {
             FrameBody::IterationUpdate(update) if update.x_partial.size() > MAX_SHARED_ENTRIES => {
                 chunk.update(frame, update).is_some()
             }
-            FrameBody::Outputs(watched) => chunk.outputs(frame, &watched.outputs).is_some(),
+            FrameBody::Outputs(watched) => chunk.outputs(frame, watched).is_some(),
             FrameBody::SessionOpened(_)
             | FrameBody::Prepared(_)
             | FrameBody::IterationUpdate(_)
@@ -139,13 +139,18 @@ impl Chunk<'_> {
         Some(())
     }
 
-    fn outputs(&mut self, frame: &Frame, outputs: &[OutputValue]) -> Option<()> {
+    fn outputs(&mut self, frame: &Frame, watched: &WatchedOutputs) -> Option<()> {
         self.array(
             |out| ndjson::open_envelope(out, frame).key("outputs").push(b'['),
-            outputs,
+            &watched.outputs,
             write_json,
         )?;
-        self.out.extend(b"]}\n");
+        self.out.push(b']');
+        if watched.doubtful_inputs > 0 {
+            self.out.extend(br#","doubtful_inputs":"#);
+            write_u64(self.out, watched.doubtful_inputs as u64);
+        }
+        self.out.extend(b"}\n");
         Some(())
     }
 

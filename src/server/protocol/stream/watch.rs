@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use weir_policy::request_memory::Reservation;
 use weir_solver::{OutputSelection, OutputValue};
 
+use crate::json::is_default;
 use crate::parse::Findings;
 use crate::values::id::{Id, solver_ids};
 
@@ -29,6 +30,9 @@ pub struct WatchedOutputs {
     /// With `outputs=limits`, those whose state has changed, or in a subscription's first such
     /// frame those that are not `within`. Otherwise, all that the subscriber has listed.
     pub outputs: Vec<OutputValue>,
+    /// Number of inputs that are stale or lack a quorum. Present if there are any.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub doubtful_inputs: usize,
     /// Released when the socket has written the frame.
     #[serde(skip)]
     pub memory: Option<Arc<Reservation>>,
@@ -36,7 +40,7 @@ pub struct WatchedOutputs {
 
 impl PartialEq for WatchedOutputs {
     fn eq(&self, other: &Self) -> bool {
-        self.outputs == other.outputs
+        self.outputs == other.outputs && self.doubtful_inputs == other.doubtful_inputs
     }
 }
 

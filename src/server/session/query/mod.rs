@@ -210,6 +210,8 @@ pub struct EntriesResult {
     /// Whether the session may have missed updates of a feed. Set by the session.
     #[serde(default, skip_serializing_if = "is_default")]
     pub missed_feed_updates: bool,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub doubtful_inputs: usize,
     /// The requested entries of `x` in request order, each with its computation time.
     pub entries: Vec<(EntryResult, Duration)>,
     /// Their labels, if the system has any.

@@ -198,7 +198,13 @@ impl Solve {
         let b = self.solver.b().to_vec();
         stopwatch.lap(Work { nonzeros: self.copy_work(), flops: 0 });
         let network = self.solver.network().cloned();
-        SystemSnapshot { system_version: self.system_version(), matrix, b, network }
+        SystemSnapshot {
+            system_version: self.system_version(),
+            matrix,
+            b,
+            network,
+            doubtful_inputs: self.reports.doubtful_count(),
+        }
     }
 
     fn outputs(
@@ -243,6 +249,7 @@ impl Solve {
             nonzeros,
             converged: self.solver.is_settled(),
             missed_feed_updates: false,
+            doubtful_inputs: self.reports.doubtful_count(),
             entries: vec![],
             labels: labels.map(|all| rows.iter().map(|&row| all[row].clone()).collect()),
             touched_entries: 0,

@@ -64,7 +64,8 @@ impl LimitStates {
         self.alerts_memory.shrink_to(bytes(self.alerts.names()));
         Ok(outputs.map(|outputs| {
             memory.shrink_to(bytes(outputs.iter().map(|output| &output.name)));
-            WatchedOutputs { outputs, memory: Some(Arc::new(memory)) }
+            let doubtful_inputs = shared.result.doubtful_inputs;
+            WatchedOutputs { outputs, doubtful_inputs, memory: Some(Arc::new(memory)) }
         }))
     }
 

@@ -49,6 +49,7 @@ pub enum EntriesSource {
         system_version: SystemVersion,
         converged: bool,
         missed_feed_updates: bool,
+        doubtful_inputs: usize,
     },
 }
 

@@ -45,6 +45,9 @@ struct SessionState {
     /// system than its publishers intended. It remains until the system is replaced.
     #[serde(skip_serializing_if = "is_default")]
     missed_feed_updates: bool,
+    /// Number of inputs that are stale or lack a quorum. Present if there are any.
+    #[serde(skip_serializing_if = "is_default")]
+    doubtful_inputs: usize,
 }
 
 /// The error bound that the client requested for each entry of `x`, either absolute or relative to
@@ -119,8 +122,15 @@ pub fn to_json(result: &ComputedEntries) -> Vec<u8> {
             system_version,
             converged,
             missed_feed_updates,
+            doubtful_inputs,
         } => {
-            let state = SessionState { session_id, system_version, converged, missed_feed_updates };
+            let state = SessionState {
+                session_id,
+                system_version,
+                converged,
+                missed_feed_updates,
+                doubtful_inputs,
+            };
             (Some(state), None)
         }
         EntriesSource::System { ref setup, setup_elapsed } => {

@@ -15,7 +15,7 @@ use weir_policy::request_memory::{MemoryError, Reservation};
 use weir_solver::advanced::{LinearSystem, Rows};
 use weir_solver::{CsrMatrix, Network};
 
-use crate::json::{to_reserved_vec, write_f64, write_u64};
+use crate::json::{is_default, to_reserved_vec, write_f64, write_u64};
 use crate::parse::Json;
 use crate::problem::Problem;
 use crate::problem::warning::Warning;
@@ -35,6 +35,8 @@ pub struct SystemSnapshot {
     pub b: Vec<f64>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub network: Option<Network>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub doubtful_inputs: usize,
 }
 
 /// A session's `A` and `b` at one version, in the form of a solve request.

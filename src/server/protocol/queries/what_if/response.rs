@@ -5,6 +5,7 @@ use serde::Serialize;
 use weir_policy::ids::{SessionName, SystemVersion};
 use weir_solver::CaseResult;
 
+use crate::json::is_default;
 use crate::problem::Problem;
 
 /// One line of a what-if response: the start, one line per case in order, and the end. A response
@@ -44,6 +45,9 @@ pub struct Started {
     pub base_violations: usize,
     /// The number of outputs with limits that have no value without any case, because of an island.
     pub base_undetermined: usize,
+    /// Number of inputs that are stale or lack a quorum. Present if there are any.
+    #[serde(skip_serializing_if = "is_default")]
+    pub doubtful_inputs: usize,
 }
 
 /// The result of one case. Fields that would be empty or 0 are omitted.

@@ -85,6 +85,7 @@ impl Screening {
             iterative: what_if.is_iterative(),
             base_violations: what_if.count_base(LimitState::Violated),
             base_undetermined: what_if.count_base(LimitState::Undetermined),
+            doubtful_inputs: 0,
         };
 
         let line_bytes = case_bytes(&what_if, values, |name| name.len() as u64);
@@ -122,6 +123,13 @@ impl Screening {
     /// Returns an upper bound on the memory for the result of one case, without its text.
     pub fn line_bytes(&self) -> u64 {
         self.line_bytes
+    }
+
+    /// Sets the number of the session's inputs that are stale or lack a quorum.
+    #[must_use]
+    pub fn with_doubtful_inputs(mut self, count: usize) -> Self {
+        self.started.doubtful_inputs = count;
+        self
     }
 
     /// Returns the content of the first line.
