@@ -122,12 +122,15 @@ impl Reports {
             self.declare(&input.name, input.min_reporters);
         }
         for (name, _) in &edits.set {
-            let record = self.records.get(name.as_str()).copied().unwrap_or(InputRecord::EMPTY);
-            let sent_at = edits.time.unwrap_or(record.sent_at);
-            self.replace_record(
-                name,
-                InputRecord { sent_at, time: edits.time.unwrap_or(now), ..record },
-            );
+            let stamp = |record: InputRecord| InputRecord {
+                sent_at: edits.time.unwrap_or(record.sent_at),
+                time: edits.time.unwrap_or(now),
+                ..record
+            };
+            match self.records.get_mut(name.as_str()) {
+                Some(record) => *record = stamp(*record),
+                None => self.replace_record(name, stamp(InputRecord::EMPTY)),
+            }
             if !self.votes.is_empty() {
                 self.release([InputId::named(name)]);
             }
