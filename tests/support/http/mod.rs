@@ -11,6 +11,7 @@ pub(crate) mod damage;
 pub(crate) mod docs;
 pub(crate) mod feeds;
 pub(crate) mod file_formats;
+pub(crate) mod inputs;
 pub(crate) mod mcp;
 pub(crate) mod monitoring;
 pub(crate) mod names;

@@ -112,6 +112,25 @@ pub(crate) fn signed(session: &Session, report: Value, secret: u8) -> Value {
 }
 
 #[test]
+fn function_of_the_manual_signs_inputs_beside_labels() {
+    let server = TestServer::start();
+    let system = json!({
+        "matrix": [[1]], "vector": [0], "labels": ["north"], "options": {"live": true},
+        "inputs": [{"name": "é", "b": {"north": 1}}, {"name": "z", "b": {"north": 10}}],
+    });
+    let mut opened = post_json(server.address, "/api/v1/sessions", &system.to_string()).json();
+    let session = Session { server: server.address, id: opened["session_id"].take() };
+    join(server.address, "meter", 1);
+
+    let report = json!({
+        "type": "cost_report", "node_id": "meter", "timestamp": 1, "inputs": {"é": 1, "z": 2},
+        "local_costs": {"indices": ["north"], "values": [300]},
+    });
+    session.assert_accepted(&signed(&session, report, 1));
+    session.assert_first_cost(321.0);
+}
+
+#[test]
 fn agent_list_prevents_forged_altered_and_replayed_reports() {
     let dir = tempfile::tempdir().unwrap();
     let list = write_agent_list(dir.path(), json!([agent("é", 1), agent("b", 2)]));

@@ -45,7 +45,7 @@ fn openapi_examples_are_accepted() {
     let server = TestServer::start();
     let live = r#"{"matrix": [[4, -1, 0], [-1, 4, -1], [0, -1, 4]], "vector": [1, 2, 3],
                    "outputs": [{"name": "spread", "indices": [0, 1], "values": [1, -1]}],
-                   "options": {"live": true}}"#;
+                   "inputs": [{"name": "load"}, {"name": "breaker"}], "options": {"live": true}}"#;
     let live = post_json(server.address, "/api/v1/sessions", live).json();
     let session = live["session_id"].as_str().unwrap();
 
@@ -71,7 +71,7 @@ fn openapi_examples_are_accepted() {
         }
     }
 
-    assert_eq!(tried, 18, "every media type of every request body has an example");
+    assert_eq!(tried, 20, "every media type of every request body has an example");
 }
 
 /// Returns the media type's example, or else the first example of its schema.

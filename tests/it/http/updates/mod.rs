@@ -3,6 +3,7 @@
 mod agents;
 mod costs;
 mod feeds;
+mod inputs;
 mod reads;
 mod replacements;
 mod reports;

@@ -9,6 +9,7 @@ mod failover;
 mod faults;
 mod feeds;
 mod growth;
+mod inputs;
 mod interruptions;
 mod memory;
 mod names;

@@ -61,6 +61,12 @@ fn updates_of_every_kind() -> Vec<Value> {
             "set_matrix": {"rows": [3], "cols": [4], "values": [7]}}),
         json!({"add_edges": {"from": [long], "to": [long], "weight": [1]}}),
         json!({"b_updates": []}),
+        json!({"remove_inputs": ["old"], "inputs": {"b": 2, "a": -0.0},
+            "add_inputs": [{"name": "a"}, {"name": "b", "value": 1, "min_reporters": 2,
+                "b": {"south": 1, "10": 2, "9": 3}, "edges": ["L", 1, ["north", "south"]],
+                "matrix": {"rows": ["a", 1], "cols": [0, "b"], "values": [1, 2]}}]}),
+        json!({"add_inputs": [{"name": "a", "b": {"south": 2}}], "inputs": {"a": 1},
+            "timestamp": 1_500.25}),
     ];
     let keys = [
         json!({"sequence": u64::MAX}),
@@ -138,7 +144,8 @@ fn retry_is_a_duplicate_for_every_combination_of_fields_and_labels() {
 fn version_2_recognizes_the_retry_of_every_kind_of_update() {
     let target = TestServer::start();
     run("restore", VERSION_2.as_ref(), target.address, SUCCESS);
-    for body in &updates_of_every_kind() {
+    // The backup predates inputs.
+    for body in updates_of_every_kind().iter().filter(|body| body.get("inputs").is_none()) {
         assert_eq!(update(target.address, body)["status"], "duplicate", "{body}");
     }
 }
@@ -162,7 +169,7 @@ fn exported_requests_have_the_effect_of_the_published_ones() {
         read(server.address, "/grid/system").json()
     });
     assert_eq!(original, repeated);
-    assert_eq!(read(source.address, "/grid").json()["feeds"][0]["rejected"], 2);
+    assert_eq!(read(source.address, "/grid").json()["feeds"][0]["rejected"], 3);
 }
 
 #[test]
