@@ -34,7 +34,9 @@ fn long_arrays(schema: &Value) -> Vec<Value> {
 }
 
 fn large_objects(schema: &Value) -> Vec<Value> {
-    assert!(!schema["additionalProperties"].is_object(), "generate and estimate maps: {schema}");
+    if is_map(schema) {
+        return large_maps(&schema["additionalProperties"]);
+    }
     let minimal = minimal_object(schema);
 
     let mut with_unknown_fields = minimal.clone();
@@ -50,6 +52,17 @@ fn large_objects(schema: &Value) -> Vec<Value> {
         }
     }
     objects.into_iter().map(Value::Object).collect()
+}
+
+fn is_map(schema: &Value) -> bool {
+    schema["additionalProperties"].is_object()
+}
+
+/// Returns a map with short names, and one with the longest.
+fn large_maps(values: &Value) -> Vec<Value> {
+    assert_eq!(values["type"], "number", "generate and estimate maps of other values");
+    let map = |width| (0..LENGTH).map(|position| (format!("{position:0>width$}"), 1)).collect();
+    vec![map(1), map(256)]
 }
 
 /// Returns `object` with all its arrays as long as the field `name`, if that changes anything.
@@ -92,6 +105,7 @@ fn small_values(schema: &Value) -> Vec<Value> {
             let items = small_values(&schema["items"]).into_iter().take(2);
             items.map(|item| json!(vec![item; length])).collect()
         }
+        "object" if is_map(schema) => vec![json!({ "0": 1 })],
         "object" => small_objects(schema),
         _ => vec![Value::Null],
     };

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use weir_http::router::ALL_ROUTES_DOCUMENT;
 use weir_policy::ids::SessionName;
 use weir_protocol::agents::AgentRegistration;
-use weir_protocol::costs::{MAX_LINE_BYTES, read_body};
+use weir_protocol::costs::{MAX_LINE_BYTES, read_body, read_input_values};
 use weir_protocol::network::outputs::OutputsRequest;
 use weir_protocol::queries::block::RightHandSides;
 use weir_protocol::queries::entries::EntriesRequest;
@@ -25,11 +25,11 @@ use crate::hostile::{large_values, outline};
 use crate::server::{Head, Server};
 use crate::{Decode, LENGTH, peak_bytes};
 
-const JSON: &str = "application/json";
+pub(crate) const JSON: &str = "application/json";
 const NDJSON: &str = "application/x-ndjson";
 
 /// Returns the decoder of an endpoint's JSON body.
-fn decoder(path: &str) -> Decode {
+pub(crate) fn decoder(path: &str) -> Decode {
     match path.rsplit('/').next().unwrap() {
         "sessions" | "solve-stream" => |body| {
             let system = SolveRequest::from_json(body).and_then(SolveRequest::assemble);
@@ -37,6 +37,7 @@ fn decoder(path: &str) -> Decode {
         },
         "system" => |body| drop(ReplacementRequest::from_json(body)),
         "costs" => |body| drop(read_body(body, SessionName::new("a"))),
+        "inputs" => |body| drop(read_input_values(body, SessionName::new("a").unwrap(), None)),
         "outputs" => |body| drop(OutputsRequest::from_json(body)),
         "stream" => |body| drop(Follow::from_json(body)),
         "solve" => |body| drop(RightHandSides::from_json(body)),
@@ -140,14 +141,19 @@ fn every_json_body_reserves_what_it_allocates() {
 
 #[test]
 fn every_long_ndjson_line_reserves_what_it_allocates() {
+    check_long_lines("POST /api/v1/sessions/{id}/costs", "CostUpdate");
+    check_long_lines("POST /api/v1/sessions/{id}/inputs", "InputValues");
+}
+
+fn check_long_lines(operation: &str, schema: &str) {
     let mut server = Server::start();
-    let head = Head::new("POST /api/v1/sessions/{id}/costs", NDJSON);
+    let head = Head::new(operation, NDJSON);
     let decode = decoder(head.operation);
     decode(b"{}");
 
     // A short line is decoded at once, and is charged while it waits for its session.
     let padding = " ".repeat(64 << 10);
-    for update in large_values(&json!({ "$ref": "#/components/schemas/CostUpdate" })) {
+    for update in large_values(&json!({ "$ref": format!("#/components/schemas/{schema}") })) {
         let line = format!("{padding}{update}\n");
         if line.len() < MAX_LINE_BYTES {
             let allocated = peak_bytes(decode, line.as_bytes());

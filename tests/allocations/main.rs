@@ -5,6 +5,7 @@
 //! server's estimates.
 
 mod hostile;
+mod inputs;
 mod json;
 mod npz;
 mod server;

@@ -14,9 +14,14 @@ use crate::parse::Findings;
 use crate::parse::limits::MAX_EDITS;
 use crate::values::id::{EdgeId, Name};
 
+/// Memory for building one term of an input. Two bytes of text can refer to an edge, and the term then
+/// has a copy of that edge's name.
+const BYTES_PER_TERM: usize = 384 + Network::MAX_NAME_BYTES;
+
 /// A named number on which the system depends. Entries of `A` and `b` and weights of edges have their
 /// own values, which other edits change. Inputs add to those entries, and multiply those weights.
 #[derive(Debug, Deserialize, JsonSchema)]
+#[schemars(extend("x-bytes-per-value" = BYTES_PER_TERM))]
 pub struct Input {
     pub name: Name,
     /// Without it, an existing input keeps its value. A new one is then 1 if it has `matrix` or

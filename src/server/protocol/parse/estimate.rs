@@ -87,11 +87,7 @@ impl<'a> Scanner<'a> {
             (Opening::Object, Rules { object: Some(ObjectRules { values: Some(_), .. }), .. }) => {
                 self.entries()
             }
-            (Opening::Object, Rules { object: Some(object), .. }) => {
-                let mut total = 0;
-                self.fields(object, |_, bytes| total += bytes);
-                total
-            }
+            (Opening::Object, Rules { object: Some(object), .. }) => self.object(object),
             // The parser builds nothing from a value of the wrong type.
             _ => {
                 self.skip(opening);
@@ -125,6 +121,18 @@ impl<'a> Scanner<'a> {
                 Opening::String => total += BYTES_PER_ITEM + string_bytes(self.string()),
                 Opening::Array | Opening::Object => self.skip(opening),
             }
+        }
+        total
+    }
+
+    /// Moves to the end of an object, and returns its memory.
+    fn object(&mut self, rules: &'static ObjectRules) -> u64 {
+        let start = self.rest;
+        let mut total = 0;
+        self.fields(rules, |_, bytes| total += bytes);
+        if rules.bytes_per_value > 0 {
+            let text = &start[..start.len() - self.rest.len()];
+            total += rules.bytes_per_value * (1 + count_byte(text, b','));
         }
         total
     }

@@ -65,6 +65,9 @@ pub(crate) struct ObjectRules {
     pub unknown_fields: UnknownFields,
     /// For a map from names to values, the rules of each value. It has no `fields`.
     pub values: Option<Box<Rules>>,
+    /// The keyword `x-bytes-per-value`: the memory for what is built from each value in the object, at
+    /// any depth, beyond that for parsing it.
+    pub bytes_per_value: u64,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -217,7 +220,9 @@ impl ObjectRules {
         };
         let values = Some(&schema["additionalProperties"]).filter(|values| values.is_object());
         let values = values.map(|values| Box::new(Rules::new(values)));
-        let mut rules = Self { fields, required: 0, alternatives: 0, unknown_fields, values };
+        let bytes_per_value = schema["x-bytes-per-value"].as_u64().unwrap_or(0);
+        let mut rules =
+            Self { fields, required: 0, alternatives: 0, unknown_fields, values, bytes_per_value };
         assert!(rules.fields.len() <= u64::BITS as usize, "a request has at most 64 fields");
         rules.required = rules.required_by(schema);
         for choice in one_or_more(&schema["anyOf"]) {

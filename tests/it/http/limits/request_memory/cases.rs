@@ -102,6 +102,11 @@ impl Case {
         Self { line: self.line.replace("grid", "star"), ..self }
     }
 
+    /// Redirects the request to the session `meters`.
+    fn for_meters(self) -> Self {
+        Self { line: self.line.replace("grid", "meters"), ..self }
+    }
+
     fn tool(name: &str, arguments: impl Display, expected: &'static str) -> Self {
         let params = format!(r#"{{"name": "{name}", "arguments": {arguments}}}"#);
         let call =
@@ -130,6 +135,12 @@ pub(crate) fn star(count: usize, limit: f64) -> Value {
     json!({ "edges": edges, "vector": [count] })
 }
 
+/// Returns a system of one unknown, with `count` inputs that have long names.
+pub(crate) fn named_inputs(count: usize) -> Value {
+    let inputs = Vec::from_iter((0..count).map(|index| json!({ "name": long_name(index) })));
+    json!({ "matrix": [[1]], "vector": [1], "inputs": inputs })
+}
+
 /// Returns the fields of a system in which six bytes of text make an edge.
 fn parallel_edges(count: usize) -> String {
     let zeros = array("0", count);
@@ -156,6 +167,7 @@ fn reads() -> Vec<Case> {
         // A node draws one picture at a time, and sends a tenant four downloads.
         Case { clients: 1, ..Case::new("GET /api/v1/sessions/{id}/picture", "", OK) },
         Case { clients: 4, ..Case::new("GET /api/v1/sessions/{id}/outputs", "", OK).for_star() },
+        Case { clients: 4, ..Case::new("GET /api/v1/sessions/{id}/inputs", "", OK).for_meters() },
         Case { clients: 4, ..Case::new("GET /api/v1/sessions/{id}/export", "", OK) },
         // This server has no validators. With them, `x` is sent like a solution.
         Case::new("GET /api/v1/sessions/{id}/certificate?include_solution=1", "", "not-certified"),
@@ -190,8 +202,14 @@ fn uploads() -> Vec<Case> {
     let terms = array("1", 400_000);
     let outputs =
         format!(r#"{{"outputs": [{{"name": "a", "indices": {terms}, "values": {terms}}}]}}"#);
+    let values = Value::from_iter((0..150_000).map(|index| (format!("{index:x}"), 1)));
 
     vec![
+        Case::new("POST /api/v1/sessions/{id}/inputs", values, TOO_LARGE),
+        Case {
+            content_type: "application/x-ndjson",
+            ..Case::new("POST /api/v1/sessions/{id}/inputs", "1\n".repeat(50_000), "rejected")
+        },
         Case::new("POST /api/v1/sessions", &system, TOO_LARGE),
         Case::new("POST /api/v1/solve-stream", &system, TOO_LARGE),
         Case::new("GET /api/v1/solve-stream", message, TOO_LARGE),

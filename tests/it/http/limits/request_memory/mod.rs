@@ -167,6 +167,7 @@ fn every_endpoint_and_tool_stays_within_the_budget() {
     assert!(different.is_empty(), "add or remove the most amplifying request of {different:?}");
 
     server.open("greedy", "star", &cases::star(1_000, 0.5));
+    server.open("greedy", "meters", &cases::named_inputs(1_000));
     for case in &cases {
         let peak = server.reset_peak();
         let (first, text) = eventually("the previous clients have released their memory", || {
