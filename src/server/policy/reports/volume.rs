@@ -11,6 +11,9 @@ const INPUT_BYTES: usize = 176;
 /// The memory of each of an agent's records: its slot, its latest report and its membership.
 const RECORD_BYTES: usize = 256;
 const RECORDS_PER_AGENT: usize = 3;
+/// What a byte of an input's name counts. A backup repeats the name with each value, and JSON can make
+/// it six times as long, which the backup's share per byte of memory would not cover.
+const NAME_WEIGHT: usize = 3;
 
 /// An amount of reported values, with the approximate memory of those, their inputs and their agents.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -37,8 +40,10 @@ impl Counts {
 
     fn volume(self) -> ReportVolume {
         let Self { values, inputs, records, name_bytes } = self;
-        let bytes =
-            VALUE_BYTES * values + INPUT_BYTES * inputs + RECORD_BYTES * records + name_bytes;
+        let bytes = VALUE_BYTES * values
+            + INPUT_BYTES * inputs
+            + RECORD_BYTES * records
+            + NAME_WEIGHT * name_bytes;
         ReportVolume { values: values as u64, bytes: bytes as u64 }
     }
 }

@@ -15,7 +15,9 @@ use super::{
 };
 use crate::support::http::access::problem_code;
 use crate::support::http::backup::run;
+use crate::support::http::inputs::input_report;
 use crate::support::http::networks::Session;
+use crate::support::http::request_memory::long_name;
 
 const INITIAL_ORDER: usize = 300;
 /// Large enough to keep `A` diagonally dominant.
@@ -31,6 +33,8 @@ enum Growth {
     Entries,
     Nodes,
     Outputs,
+    Inputs,
+    InputReports,
     Replacement,
     Sequences,
     Ids,
@@ -90,6 +94,8 @@ impl Client {
             Growth::Entries => self.add_entries(),
             Growth::Nodes => self.add_nodes(),
             Growth::Outputs => self.set_outputs(),
+            Growth::Inputs => self.add_inputs(),
+            Growth::InputReports => self.report_inputs(),
             Growth::Replacement => {
                 let order = self.b.len() + self.rng.random_range(0..2_500);
                 self.replace(order)
@@ -157,6 +163,34 @@ impl Client {
             json!({ "name": self.next_name(), "indices": Vec::from_iter(0..60), "values": values })
         }));
         is_accepted(&self.session.put("/outputs", json!({ "outputs": outputs })))
+    }
+
+    /// Adds inputs to the last entry of `b`, and then sets them.
+    fn add_inputs(&mut self) -> bool {
+        let row = self.b.len() - 1;
+        let names = Vec::from_iter((0..self.rng.random_range(10..100)).map(|_| self.next_name()));
+        let input = |name| json!({ "name": name, "b": { row.to_string(): 0.5 } });
+        let added = json!({ "add_inputs": Vec::from_iter(names.iter().map(input)) });
+        let values = Value::from_iter(names.iter().map(|name| (name, 1)));
+
+        let accepted = is_accepted(&self.session.update(added))
+            && is_accepted(&self.session.post("/inputs?timestamp=1e12", &values));
+        if accepted {
+            self.b[row] += 0.5 * names.len() as f64;
+        }
+        accepted
+    }
+
+    /// Lets a new agent report inputs whose names are as expensive to back up as names can be.
+    fn report_inputs(&mut self) -> bool {
+        let names = Vec::from_iter((0..50).map(long_name));
+        if self.counter == 0 {
+            let inputs = Vec::from_iter(names.iter().map(|name| json!({ "name": name })));
+            self.session.apply("/costs", json!({ "add_inputs": inputs }));
+        }
+        let agent = format!("meter-{}", self.next_number());
+        let values = Value::from_iter(names.iter().map(|name| (name, self.rng.random::<f64>())));
+        is_accepted(&self.session.update(input_report(&agent, values)))
     }
 
     fn replace(&mut self, order: usize) -> bool {
@@ -251,6 +285,12 @@ fn session_that_one_kind_of_growth_has_filled_keeps_serving() {
     for growth in [Growth::Reports, Growth::Entries, Growth::Nodes, Growth::Replacement] {
         check_growth(&[growth], 1);
     }
+}
+
+#[test]
+fn session_that_inputs_have_filled_keeps_serving() {
+    check_growth(&[Growth::Inputs], 1);
+    check_growth(&[Growth::InputReports], 1);
 }
 
 #[test]
