@@ -11,6 +11,7 @@ mod process;
 mod client_recording;
 mod endpoint;
 mod fanout;
+mod inputs;
 mod load;
 mod open_loop;
 mod parse;
@@ -55,6 +56,12 @@ enum Benchmark {
         /// Updates per second
         #[arg(long, default_value_t = 1_000)]
         rate: u64,
+    },
+    /// CPU time per report with few and many stored values, and per streamed value of an input
+    Inputs {
+        /// Reports or values in each timed run
+        #[arg(long, default_value_t = 100_000)]
+        lines: u32,
     },
     /// Latency and memory with many sessions and subscribers
     Fanout(fanout::Arguments),
@@ -109,6 +116,7 @@ fn main() {
             }
         }
         Benchmark::Overhead { rate } => load::overhead(rate),
+        Benchmark::Inputs { lines } => inputs::run(lines),
         Benchmark::Fanout(arguments) => fanout::run(&arguments),
         Benchmark::Load(arguments) => load::run(&arguments),
         Benchmark::Verification { systems, seconds } => {
