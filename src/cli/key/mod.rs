@@ -15,7 +15,7 @@ use insertion::insert_entry;
 use rand::RngExt;
 use weir_formats::text;
 use weir_policy::access::Permission;
-use weir_policy::ids::NodeId;
+use weir_policy::ids::{NodeId, SessionName};
 use weir_protocol::access_file::{
     AccessFileError, AccessSettings, KEY_PREFIX, KeyHash, parse_request_limit, parse_stream_limit,
 };
@@ -28,7 +28,7 @@ The key is printed to standard output. Its entry for access.yaml is added to the
 
 Examples:
   weir key --name operator --permissions solve,change --add access.yaml
-  weir key --name meter-7 --tenant grid --permissions change
+  weir key --name meter-7 --tenant grid --permissions report --sessions loads
   weir key --name batch-job --permissions solve --requests 100000/1h --streams 50
   weir serve --bind 0.0.0.0:3000 --access access.yaml --tls-cert cert.pem --tls-key key.pem";
 
@@ -45,10 +45,14 @@ pub(crate) struct KeyArguments {
     /// Tenant that the key belongs to. Sessions are visible only within their tenant
     #[arg(long, default_value = "default", value_parser = parse_name)]
     tenant: String,
-    /// Permissions to grant: read, change, solve, metrics or admin. Repeat the flag or separate
-    /// values with commas
+    /// Permissions to grant: read, report, change, solve, metrics or admin. Repeat the flag or
+    /// separate values with commas
     #[arg(long, value_name = "PERMISSION", value_delimiter = ',', required = true, value_parser = parse_permission)]
     permissions: Vec<Permission>,
+    /// Limit the key to the sessions with these names. Repeat the flag or separate values with commas
+    /// [default: all sessions of the tenant]
+    #[arg(long, value_name = "NAME", value_delimiter = ',', value_parser = parse_session)]
+    sessions: Vec<SessionName>,
     /// Request rate limit of the key, such as 100000/1h, or `off` [default: the server's limit per
     /// user]
     #[arg(long, value_name = "COUNT/WINDOW", value_parser = |text: &str| parse_limit(text, parse_request_limit))]
@@ -65,6 +69,10 @@ pub(crate) struct KeyArguments {
 fn parse_permission(name: &str) -> Result<Permission, String> {
     let names = Permission::ALL.map(Permission::as_str).join(", ");
     Permission::from_name(name).ok_or_else(|| format!("expected one of {names}"))
+}
+
+fn parse_session(name: &str) -> Result<SessionName, String> {
+    SessionName::new(name).ok_or_else(|| format!("expected {}", SessionName::EXPECTED))
 }
 
 /// Validates a limit with `parse`, and returns it without whitespace, as it is written to YAML.
@@ -100,14 +108,18 @@ enum AddKeyError {
     Indirect,
 }
 
-/// Generates and prints an API key. Exits with code 2 if it cannot be added to the access file.
+/// Generates and prints an API key. Exits with code 2 if its entry is invalid, or cannot be added to the
+/// access file.
 pub(crate) fn run(arguments: &KeyArguments) -> ExitCode {
-    let KeyArguments { name, tenant, permissions, requests, streams, add } = arguments;
+    let KeyArguments { name, tenant, permissions, sessions, requests, streams, add } = arguments;
     let key = generate_key();
     let permissions =
         permissions.iter().map(|permission| permission.as_str()).collect::<Vec<_>>().join(", ");
-    let limits = limits_field(requests.as_deref(), streams.as_deref());
+    let limits = sessions_field(sessions) + &limits_field(requests.as_deref(), streams.as_deref());
     let line = entry(&key, name, tenant, &permissions, &limits);
+    if let Err(error) = AccessSettings::from_yaml(&format!("keys: [{line}]")) {
+        return fail(OutputFormat::Text, &format!("invalid key: {error}"));
+    }
 
     match add {
         Some(file) => {
@@ -132,6 +144,12 @@ pub(crate) fn run(arguments: &KeyArguments) -> ExitCode {
 
     outln!("{key}");
     ExitCode::SUCCESS
+}
+
+/// Returns the `sessions` field of a key's entry with its leading comma, or an empty string.
+fn sessions_field(sessions: &[SessionName]) -> String {
+    let quoted = Vec::from_iter(sessions.iter().map(|name| format!("\"{name}\"")));
+    if quoted.is_empty() { String::new() } else { format!(", sessions: [{}]", quoted.join(", ")) }
 }
 
 /// Returns the `limits` field of a key's entry with its leading comma, or an empty string.

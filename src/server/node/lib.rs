@@ -25,7 +25,7 @@ use std::time::Duration;
 
 use actix::Addr;
 use tokio::sync::Semaphore;
-use weir_policy::access::{Caller, Permission, Tenant};
+use weir_policy::access::{Caller, Permission, ScopeError, Tenant};
 use weir_policy::formats::FormatRange;
 use weir_policy::ids::{SessionId, SystemVersion};
 use weir_policy::request_memory::RequestMemory;
@@ -177,5 +177,10 @@ impl Node {
         } else {
             Err(NodeError::Forbidden(permission))
         }
+    }
+
+    /// Fails with `error` if the caller is limited to given sessions.
+    pub(crate) fn require_whole_tenant(&self, error: ScopeError) -> Result<(), NodeError> {
+        if self.caller.session_names.is_none() { Ok(()) } else { Err(error.into()) }
     }
 }

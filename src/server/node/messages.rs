@@ -188,7 +188,8 @@ pub(crate) type TransitReceiver = oneshot::Receiver<Result<(), RestoreError>>;
 /// and the limit that was exceeded.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct CapacityShortfall {
-    pub tenant: Tenant,
+    /// Its tenant, and its name or else its internal ID. Boxed, so that errors stay small.
+    pub key: Box<NameKey>,
     pub needed_bytes: u64,
     /// The size of its system in the store.
     pub stored_bytes: u64,

@@ -213,6 +213,7 @@ impl Node {
         let PreparedSession { solver, stream, warnings } = prepared;
         let tenant = restored.tenant.clone();
         let takeover = restored.is_takeover.then(|| restored.previous_owner.clone());
+        let name = stream.name.unwrap_or_else(|| session.into());
         self.restore_name(session, &tenant, &stream).await;
         store.unreadable.remove(session);
         let open = OpenSession {
@@ -234,7 +235,8 @@ impl Node {
         match opened.map_err(|failure| failure.error) {
             Ok(_) => {}
             Err(NodeError::Overloaded(overload)) => {
-                let shortfall = CapacityShortfall { tenant, needed_bytes, stored_bytes, overload };
+                let key = Box::new(NameKey { tenant, name });
+                let shortfall = CapacityShortfall { key, needed_bytes, stored_bytes, overload };
                 return Err(self.hand_off(session, shortfall).await);
             }
             Err(error) => return Err(RestoreError::Rejected(error)),
@@ -318,7 +320,7 @@ impl Node {
 
     /// Returns what a session that did not fit earlier still lacks, or `None` if it fits now.
     async fn recheck(&self, shortfall: CapacityShortfall) -> Option<CapacityShortfall> {
-        let tenant = shortfall.tenant.clone();
+        let tenant = shortfall.key.tenant.clone();
         let needed_bytes = shortfall.needed_bytes;
         match self.inner.directory.send(CheckCapacity { tenant, needed_bytes }).await {
             Ok(checked) => {

@@ -3,13 +3,14 @@
 //! All access rules are defined here. `node` applies them to sessions, and `http` to everything
 //! else.
 
+use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::{Arc, LazyLock};
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::ids::SessionId;
+use crate::ids::{SessionId, SessionName};
 
 /// The owner of a set of sessions. A tenant cannot see the sessions of other tenants.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -37,8 +38,8 @@ impl Default for Tenant {
     }
 }
 
-/// A kind of API access that can be granted to a caller: `read`, `change`, `solve`, `metrics` or
-/// `admin`.
+/// A kind of API access that can be granted to a caller: `read`, `report`, `change`, `solve`,
+/// `metrics` or `admin`.
 #[derive(
     Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
 )]
@@ -46,7 +47,7 @@ impl Default for Tenant {
 pub enum Permission {
     /// Subscribe to, read, query and verify sessions.
     Read,
-    /// Send updates to live sessions.
+    /// Send updates to live sessions. Implies `report`.
     Change,
     /// Create and delete sessions. Implies `read`.
     Solve,
@@ -54,14 +55,19 @@ pub enum Permission {
     Metrics,
     /// All permissions, for all tenants, without rate limits.
     Admin,
+    /// Join live sessions as an agent, and send and withdraw reports.
+    // The position of a variant is its bit in messages between nodes, so a new one comes last.
+    Report,
 }
 
 impl Permission {
-    pub const ALL: [Self; 5] = [Self::Read, Self::Change, Self::Solve, Self::Metrics, Self::Admin];
+    pub const ALL: [Self; 6] =
+        [Self::Read, Self::Report, Self::Change, Self::Solve, Self::Metrics, Self::Admin];
 
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Read => "read",
+            Self::Report => "report",
             Self::Change => "change",
             Self::Solve => "solve",
             Self::Metrics => "metrics",
@@ -84,8 +90,7 @@ impl fmt::Display for Permission {
     }
 }
 
-/// The kinds of API access that a caller has been granted (read, change, solve, metrics, admin), as
-/// a bit set.
+/// The kinds of API access that a caller has been granted, as a bit set.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Permissions(u8);
 
@@ -97,12 +102,13 @@ impl Permissions {
             .all(|permission| self.contains(permission) || !other.contains(permission))
     }
 
-    /// Returns whether the set grants `permission`. `Admin` implies all permissions, and `Solve`
-    /// implies `Read`.
+    /// Returns whether the set grants `permission`. `Admin` implies all permissions, `Solve`
+    /// implies `Read`, and `Change` implies `Report`.
     pub fn contains(self, permission: Permission) -> bool {
         let implied = match permission {
             Permission::Read => Permission::Solve.bit(),
-            _ => 0,
+            Permission::Report => Permission::Change.bit(),
+            Permission::Change | Permission::Solve | Permission::Metrics | Permission::Admin => 0,
         };
         self.0 & (permission.bit() | Permission::Admin.bit() | implied) != 0
     }
@@ -125,8 +131,23 @@ pub struct Caller {
     pub name: Arc<str>,
     pub tenant: Tenant,
     pub permissions: Permissions,
-    /// The only session that the caller may access, or `None` for all sessions of the tenant.
+    /// The session of the signed link that the caller has presented, if any. It can access no other.
     pub session_scope: Option<SessionId>,
+    /// The names or internal IDs of the only sessions that the caller may access, or `None` for all
+    /// sessions of the tenant.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub session_names: Option<BTreeSet<SessionName>>,
+}
+
+/// What a caller that is limited to given sessions may not do, because it reaches beyond them.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
+pub enum ScopeError {
+    #[error("it can create a session only with one of their names as `session_id`")]
+    Creation,
+    #[error("it cannot use feeds, which all sessions of the tenant share")]
+    Feeds,
+    #[error("it cannot list or register agents' keys, which apply to all sessions of the tenant")]
+    AgentKeys,
 }
 
 impl Caller {
@@ -138,6 +159,7 @@ impl Caller {
                 tenant: Tenant::default(),
                 permissions: Permissions::from_iter([Permission::Admin]),
                 session_scope: None,
+                session_names: None,
             })
         });
         Arc::clone(&ANONYMOUS)
@@ -147,17 +169,40 @@ impl Caller {
         self.permissions.contains(permission)
     }
 
-    /// Returns whether `session`, which belongs to `tenant`, is visible to this caller.
-    pub fn can_access(&self, session: SessionId, tenant: &Tenant) -> bool {
-        match self.session_scope {
-            Some(scope) => scope == session && self.tenant == *tenant,
-            None => self.can_access_all() || self.tenant == *tenant,
-        }
+    /// Returns whether `session`, which has `name` in `tenant`, is visible to this caller. The name of
+    /// an unnamed session is its internal ID.
+    pub fn can_access(&self, session: SessionId, name: SessionName, tenant: &Tenant) -> bool {
+        let is_in_scope = self.session_scope.is_none_or(|scope| scope == session);
+        let is_listed = self
+            .session_names
+            .as_ref()
+            .is_none_or(|names| names.contains(&name) || names.contains(&session.into()));
+        is_in_scope && is_listed && self.can_access_tenant(tenant)
+    }
+
+    /// Returns whether any sessions of `tenant` can be visible to this caller.
+    pub fn can_access_tenant(&self, tenant: &Tenant) -> bool {
+        self.tenant == *tenant || self.can_access_all()
     }
 
     /// Returns whether the sessions of all tenants are visible to this caller.
     pub fn can_access_all(&self) -> bool {
-        self.session_scope.is_none() && self.has_permission(Permission::Admin)
+        self.session_scope.is_none()
+            && self.session_names.is_none()
+            && self.has_permission(Permission::Admin)
+    }
+
+    /// Returns whether the caller's sessions, if it is limited to some, include one with `name`.
+    pub fn can_create(&self, name: Option<SessionName>) -> bool {
+        let names = self.session_names.as_ref();
+        names.is_none_or(|names| name.is_some_and(|name| names.contains(&name)))
+    }
+
+    /// Returns whether the caller is limited to given sessions, or to reports as opposed to updates.
+    pub fn is_limited(&self) -> bool {
+        let only_reports =
+            self.has_permission(Permission::Report) && !self.has_permission(Permission::Change);
+        only_reports || self.session_names.is_some()
     }
 }
 
@@ -171,15 +216,20 @@ mod tests {
         session_scope: Option<SessionId>,
     ) -> Caller {
         let permissions = permissions.iter().copied().collect();
-        Caller { name: "a".into(), tenant: Tenant::new(tenant), permissions, session_scope }
+        let tenant = Tenant::new(tenant);
+        Caller { name: "a".into(), tenant, permissions, session_scope, session_names: None }
     }
 
     #[test]
-    fn admin_implies_all_permissions_and_solve_implies_read() {
+    fn admin_implies_all_permissions_solve_implies_read_and_change_implies_report() {
         for permission in Permission::ALL {
             let holder = caller("grid", &[permission], None);
             for requested in Permission::ALL {
-                let is_implied = (permission, requested) == (Permission::Solve, Permission::Read);
+                let is_implied = matches!(
+                    (permission, requested),
+                    (Permission::Solve, Permission::Read)
+                        | (Permission::Change, Permission::Report)
+                );
                 let expected =
                     requested == permission || permission == Permission::Admin || is_implied;
                 assert_eq!(
@@ -194,22 +244,43 @@ mod tests {
     }
 
     #[test]
+    fn permissions_keep_the_bits_that_other_versions_read() {
+        assert_eq!(Permission::ALL.map(Permission::bit), [1, 32, 2, 4, 8, 16]);
+    }
+
+    #[test]
+    fn limited_caller_sees_only_the_listed_names_and_ids_of_its_tenant() {
+        let [session, listed] = [1, 2].map(SessionId::from_random_bits);
+        let [city, mill] = ["city", "mill"].map(|name| SessionName::new(name).unwrap());
+        let grid = Tenant::new("grid");
+        let session_names = Some([city, listed.into()].into());
+        let limited = Caller { session_names, ..caller("grid", &[Permission::Admin], None) };
+
+        assert!(limited.can_access(session, city, &grid));
+        assert!(limited.can_access(listed, mill, &grid));
+        assert!(!limited.can_access(session, mill, &grid));
+        assert!(!limited.can_access(session, city, &Tenant::new("heat")));
+        let creatable = [Some(city), Some(mill), None].map(|name| limited.can_create(name));
+        assert_eq!(creatable, [true, false, false]);
+    }
+
+    #[test]
     fn session_is_visible_only_to_its_tenant_admins_and_signed_links() {
         let [session, other] = [1, 2].map(SessionId::from_random_bits);
         let grid = Tenant::new("grid");
         let heat = Tenant::new("heat");
         let reader = caller("grid", &[Permission::Read], None);
-        assert!(reader.can_access(session, &grid));
-        assert!(!reader.can_access(session, &heat));
+        assert!(reader.can_access(session, session.into(), &grid));
+        assert!(!reader.can_access(session, session.into(), &heat));
         let operator = caller("grid", &[Permission::Admin], None);
-        assert!(operator.can_access(session, &grid));
-        assert!(operator.can_access(session, &heat));
+        assert!(operator.can_access(session, session.into(), &grid));
+        assert!(operator.can_access(session, session.into(), &heat));
         let link = caller("grid", &[Permission::Read], Some(session));
         assert!(
-            link.can_access(session, &grid)
-                && !link.can_access(other, &grid)
+            link.can_access(session, session.into(), &grid)
+                && !link.can_access(other, other.into(), &grid)
                 && !link.can_access_all()
         );
-        assert!(!link.can_access(session, &heat));
+        assert!(!link.can_access(session, session.into(), &heat));
     }
 }

@@ -52,7 +52,8 @@ impl fmt::Display for FormatRange {
 pub enum Feature {
     /// Labels, edges and outputs.
     Networks,
-    /// Declared inputs, `min_reporters`, and callers that are limited to reports or to named sessions.
+    /// Declared inputs and `min_reporters`. A node also needs it to serve a caller that is limited to
+    /// reports or to given sessions, but that stores nothing, and so does not raise the format.
     Inputs,
 }
 

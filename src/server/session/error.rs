@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use actix::MailboxError;
 use serde::{Deserialize, Serialize};
-use weir_policy::access::Permission;
+use weir_policy::access::{Permission, ScopeError};
 use weir_policy::admission::Overload;
 use weir_policy::epochs::VersionError;
 use weir_policy::ids::{SessionId, SessionName};
@@ -29,6 +29,8 @@ pub enum NodeError {
     // The request.
     #[error("the `{0}` permission is required; use an API key or token that grants it")]
     Forbidden(Permission),
+    #[error("the API key or token is limited to given sessions, so {0}")]
+    OutOfScope(#[from] ScopeError),
     #[error("session {0} not found; check the session ID, or open a new session")]
     UnknownSession(SessionId),
     #[error(transparent)]
@@ -248,6 +250,8 @@ impl From<NodeError> for Problem {
 
         match error {
             Error::Forbidden(permission) => Self::forbidden(permission),
+            Error::OutOfScope(_) => problem(Kind::InsufficientPermissions)
+                .with_hint("ask the operator for an API key or token without `sessions`"),
             Error::UnknownSession(_)
             | Error::Name(NameError::Unknown(_)) => problem(Kind::UnknownSession),
             Error::RestoreFailed { session, .. } | Error::ExportFailed { session, .. } => {

@@ -223,6 +223,19 @@ impl Operation {
         })
     }
 
+    /// Returns whether the receiving node decides which sessions the caller can access.
+    pub fn is_authorized_by_receiver(&self) -> bool {
+        match self {
+            Self::Session(..) | Self::Subscribe(_) | Self::Open { .. } | Self::List { .. } => true,
+            Self::TakeOver(_)
+            | Self::Find(_)
+            | Self::GetCapacity
+            | Self::Report
+            | Self::Identify
+            | Self::Validator(..) => false,
+        }
+    }
+
     pub(crate) fn traffic_class(&self) -> TrafficClass {
         let is_short = match self {
             Self::Session(_, request) => request.is_short(),
@@ -259,7 +272,8 @@ impl SessionRequest {
     /// Returns the permission that the caller needs for this request.
     pub fn required_permission(&self) -> Permission {
         match self {
-            Self::Update(_) | Self::DescribeToAgent => Permission::Change,
+            Self::Update(updates) => SourcedUpdate::required_permission(updates),
+            Self::DescribeToAgent => Permission::Report,
             Self::Export | Self::Delete => Permission::Solve,
             Self::Query(_)
             | Self::CatchUp

@@ -80,6 +80,8 @@ fn permission(operation: &Value) -> String {
         "Any credential".to_owned()
     } else if is_optional {
         format!("None; {} for details", code_list(permissions))
+    } else if let Some(lesser) = operation["security"][1]["key"].as_array() {
+        format!("{}, or {} for reports", code_list(permissions), code_list(lesser))
     } else {
         code_list(permissions)
     }

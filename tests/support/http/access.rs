@@ -48,6 +48,12 @@ impl ApiKey {
         Self { secret: key.to_owned(), entry }
     }
 
+    /// Limits the key to `sessions`, a comma-separated list.
+    pub(crate) fn limited_to(self, sessions: &str) -> Self {
+        let entry = self.entry.replace("hash:", &format!("sessions: [{sessions}], hash:"));
+        Self { entry, ..self }
+    }
+
     pub(crate) fn header(&self) -> String {
         format!("Bearer {}", self.secret)
     }

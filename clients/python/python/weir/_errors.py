@@ -174,7 +174,7 @@ class PermissionDenied(ServerError):
     Attributes
     ----------
     required_permission : str or None
-        The missing permission: ``"read"``, ``"change"``, ``"solve"``, ``"metrics"`` or ``"admin"``.
+        The missing permission: ``"read"``, ``"report"``, ``"change"``, ``"solve"``, ``"metrics"`` or ``"admin"``.
     """
 
     required_permission: str | None = None

@@ -86,10 +86,7 @@ impl AuthContext {
         let identity = authentication.identity?;
 
         if !can_replace(&identity.caller, &self.identity.caller) {
-            let detail = "the token belongs to another caller or has fewer permissions than the \
-                          previous one";
-            return Err(Problem::new(ProblemKind::InvalidCredentials, detail)
-                .with_hint("open a new WebSocket for this token"));
+            return Err(cannot_replace());
         }
 
         Ok(Self {
@@ -146,13 +143,29 @@ impl AuthContext {
 
 /// Returns whether the caller `new` may continue a connection that `old` has opened.
 fn can_replace(new: &Caller, old: &Caller) -> bool {
-    let is_same_caller = match old.session_scope {
-        // A caller that connected with a link may switch to any credential that can access the
-        // session.
-        Some(session) => new.can_access(session, &old.tenant),
-        None => new.tenant == old.tenant && new.name == old.name,
+    // A caller that connected with a link may switch to any credential that can access the session.
+    // `Access::reauthenticate` checks a credential that is limited to given sessions.
+    let is_same_caller = if old.session_scope.is_some() {
+        new.can_access_tenant(&old.tenant)
+    } else {
+        new.tenant == old.tenant && new.name == old.name && has_all_sessions_of(new, old)
     };
     is_same_caller && new.permissions.contains_all(old.permissions)
+}
+
+fn has_all_sessions_of(new: &Caller, old: &Caller) -> bool {
+    match (&new.session_names, &old.session_names) {
+        (None, _) => true,
+        (Some(_), None) => false,
+        (Some(new), Some(old)) => new.is_superset(old),
+    }
+}
+
+pub(super) fn cannot_replace() -> Problem {
+    let detail =
+        "the token belongs to another caller or has fewer permissions than the previous one";
+    Problem::new(ProblemKind::InvalidCredentials, detail)
+        .with_hint("open a new WebSocket for this token")
 }
 
 fn permissions_changed() -> Problem {

@@ -53,7 +53,7 @@ use weir_runtime::measurement::Measurement;
 use weir_runtime::origin::Scope;
 use weir_session::error::NodeError;
 
-use crate::access::auth_context::AuthContext;
+use crate::access::auth_context::{AuthContext, cannot_replace};
 use crate::access::local_user::check_local_user;
 use crate::access::origins::AllowedOrigins;
 use crate::access::proxies::client_address;
@@ -218,6 +218,9 @@ impl Access {
     /// # Errors
     /// 403 if the caller lacks the permission.
     pub fn authorize(&self) -> Result<(), NodeError> {
+        if self.rule.lesser_permission.is_some_and(|lesser| self.node.require(lesser).is_ok()) {
+            return Ok(());
+        }
         self.rule.permission.map_or(Ok(()), |permission| self.node.require(permission))
     }
 
@@ -367,8 +370,20 @@ impl Access {
     /// Fails if the token is invalid, belongs to another caller or has fewer permissions.
     pub(crate) async fn reauthenticate(&self, token: String) -> Result<Self, Problem> {
         let Some(auth) = &self.auth else { return Ok(self.clone()) };
+        let linked_session = auth.identity.caller.session_scope;
         let auth = auth.with_token(token, &self.clock).await?;
         let node = self.node.for_caller(Arc::clone(&auth.identity.caller));
+
+        // A subscription to the link's session would continue. Only its owner knows its name.
+        if let Some(session) = linked_session
+            && auth.identity.caller.session_names.is_some()
+        {
+            node.status(session).await.map_err(|error| match error {
+                NodeError::UnknownSession(_) => cannot_replace(),
+                error => error.into(),
+            })?;
+        }
+
         let decoder = decoder_for(&node, &self.state);
         Ok(Self { node, decoder, auth: Some(Rc::new(auth)), ..self.clone() })
     }

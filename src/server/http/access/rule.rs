@@ -12,6 +12,8 @@ pub struct AccessRule {
     /// Whether a request without any credential gets a reduced response instead of 401.
     pub allows_anonymous: bool,
     pub permission: Option<Permission>,
+    /// A lesser permission that also admits a request. The node decides what that request may do.
+    pub lesser_permission: Option<Permission>,
     pub is_rate_limited: bool,
 }
 
@@ -21,6 +23,7 @@ impl AccessRule {
         is_authenticated: false,
         allows_anonymous: false,
         permission: None,
+        lesser_permission: None,
         is_rate_limited: false,
     };
     /// The rule for a rate-limited endpoint that accepts any valid credential and requires no
@@ -29,11 +32,17 @@ impl AccessRule {
         is_authenticated: true,
         allows_anonymous: false,
         permission: None,
+        lesser_permission: None,
         is_rate_limited: true,
     };
 
     pub const fn requires(permission: Permission) -> Self {
         Self { permission: Some(permission), ..Self::AUTHENTICATED }
+    }
+
+    /// Also admits a caller that has only the lesser `permission`.
+    pub(crate) const fn or(self, permission: Permission) -> Self {
+        Self { lesser_permission: Some(permission), ..self }
     }
 
     /// Exempts the endpoint from the rate limit. Used for updates and for reads of solutions and

@@ -68,7 +68,7 @@ impl SignedLink {
     /// seconds.
     ///
     /// # Errors
-    /// Fails if the link has expired, or the API key that created it can no longer read the session.
+    /// Fails if the link has expired, or the API key that created it can no longer read in its tenant.
     pub(super) fn into_identity(
         self,
         settings: &AccessSettings,
@@ -81,10 +81,11 @@ impl SignedLink {
 
         let tenant = Tenant::new(&tenant);
         let mut limit = settings.limits.user;
+        let mut session_names = None;
         if let Some(key) = key {
             let creator = settings.keys.get(&key).filter(|entry| {
                 entry.caller.has_permission(Permission::Read)
-                    && entry.caller.can_access(session, &tenant)
+                    && entry.caller.can_access_tenant(&tenant)
             });
             let Some(creator) = creator else {
                 return Err(AuthError::invalid(
@@ -92,6 +93,8 @@ impl SignedLink {
                 ));
             };
             limit = creator.limit;
+            // The link does not have the session's name, so its owner checks that against the key.
+            session_names.clone_from(&creator.caller.session_names);
         }
 
         let caller = Arc::new(Caller {
@@ -99,6 +102,7 @@ impl SignedLink {
             tenant,
             permissions: Permissions::from_iter([Permission::Read]),
             session_scope: Some(session),
+            session_names,
         });
         Ok(Identity { caller, limit, expires_s: Some(expires_s), key })
     }

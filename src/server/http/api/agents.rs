@@ -34,7 +34,7 @@ const QUEUE_TIMEOUT: Duration = Duration::from_secs(2);
 pub(crate) const JOIN_SWARM: Endpoint = Endpoint {
     method: Method::POST,
     path: "/api/v1/swarm/join",
-    access: AccessRule::requires(Permission::Change),
+    access: AccessRule::requires(Permission::Report),
     handler: |route| route.to(join),
     operation: |operation| {
         use ProblemKind::*;
@@ -85,8 +85,7 @@ async fn join(
         );
     }
 
-    let signature_required =
-        agent.key.is_some() || access.node.agents().await?.0.contains_key(&agent.name);
+    let signature_required = agent.key.is_some() || access.node.is_registered(&agent.name).await?;
     // The session's owner checks this too, but only after the key has been registered.
     if signature_required && agent.time_to_live.is_some() {
         access.node.require(Permission::Admin).map_err(|error| {
@@ -96,7 +95,7 @@ async fn join(
 
     // No key is registered for a session that does not exist.
     let session = match agent.session {
-        Some(name) => Some(access.node.resolve(Permission::Change, name).await?),
+        Some(name) => Some(access.node.resolve(Permission::Report, name).await?),
         None => None,
     };
     if let Some(session) = session {

@@ -144,7 +144,9 @@ fn explain_import_error(problem: Problem) -> Problem {
         _ if problem == Problem::forbidden(Permission::Change) => {
             problem.with_hint("the session has keys of agents, which the import would register")
         }
-        kind if kind.status() == 403 => problem.with_hint("pass your own tenant as `?tenant=NAME`"),
+        _ if problem == Problem::forbidden(Permission::Admin) => {
+            problem.with_hint("pass your own tenant as `?tenant=NAME`")
+        }
         _ => problem,
     }
 }

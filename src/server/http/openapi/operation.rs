@@ -84,13 +84,14 @@ impl<'c> Operation<'c> {
                 && path.contains("{id}")
                 && access.permission == Some(Permission::Read);
             let mut security = vec![key];
+            security.extend(access.lesser_permission.map(|lesser| json!({ "key": [lesser] })));
             security.extend(takes_link.then(|| json!({ "link": [] })));
             security.extend(access.allows_anonymous.then(|| json!({})));
             operation = operation
                 .extension("security", security.into())
                 .problems(&[AuthenticationRequired, InvalidCredentials, InsufficientPermissions])
                 .problems(&[QuotaExceeded, TenantOverQuota, IssuerUnavailable, AccessFileInvalid])
-                .problems(&[LocalUserOnly, OriginNotAllowed]);
+                .problems(&[LocalUserOnly, OriginNotAllowed, UpgradeIncomplete]);
         }
 
         for name in path.split(['{', '}']).skip(1).step_by(2) {

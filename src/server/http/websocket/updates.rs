@@ -8,7 +8,9 @@ use weir_protocol::costs::{CostOutcome, read_message, write_acknowledgement};
 use weir_protocol::socket::{RequestEnvelope, append_envelope};
 
 use crate::access::Access;
-use crate::api::costs::{CompletedUpdate, PendingUpdates, count_outcomes, deliver};
+use crate::api::costs::{
+    CompletedUpdate, PendingUpdates, check_permission, count_outcomes, deliver,
+};
 use crate::request::body::BodyPermit;
 use crate::request::decoder::MAX_INLINE_DECODE_BYTES;
 use crate::request::raw::estimate_update_bytes;
@@ -66,7 +68,7 @@ impl SocketUpdates {
         if self.envelopes.back().is_some_and(|last| last.at_least != envelope.at_least) {
             self.finish(ctx).await?;
         }
-        self.pending.push(None, parsed);
+        self.pending.push(None, check_permission(&ctx.access(), parsed));
         self.envelopes.push_back(envelope);
 
         while !self.pending.reserve(&mut self.memory) && !self.pending.is_empty() {

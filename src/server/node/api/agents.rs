@@ -13,7 +13,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use weir_policy::access::{Permission, Tenant};
+use weir_policy::access::{Permission, ScopeError, Tenant};
 use weir_policy::ids::{PublicKey, SessionId};
 use weir_policy::reports::{Action, Author, CostReport, MAX_CLOCK_SKEW};
 use weir_policy::roster::{Roster, RosterChange, RosterError};
@@ -131,20 +131,33 @@ impl Node {
     /// [`NodeError::Forbidden`], [`NodeError::Store`].
     pub async fn agents(&self) -> Result<Arc<Roster>, NodeError> {
         self.require(Permission::Change)?;
+        self.require_whole_tenant(ScopeError::AgentKeys)?;
         self.read_roster(&self.caller.tenant).await
+    }
+
+    /// Returns whether the agent `name` has a key in the caller's tenant. Reads the store at most once.
+    ///
+    /// # Errors
+    /// [`NodeError::Forbidden`], [`NodeError::Store`].
+    pub async fn is_registered(&self, name: &str) -> Result<bool, NodeError> {
+        self.require(Permission::Report)?;
+        Ok(self.read_roster(&self.caller.tenant).await?.0.contains_key(name))
     }
 
     /// Registers an agent, which must then sign its reports to the sessions of the caller's
     /// tenant on every node. Idempotent. Reads the store, and writes to it if the agent is new.
     ///
     /// # Errors
-    /// A [`RosterError`], or any error of [`agents`](Self::agents).
+    /// A [`RosterError`], or any error of [`agents`](Self::agents). A caller that is limited to given
+    /// sessions can only repeat a registration, because a new key would lock an agent of that name out
+    /// of the other sessions.
     pub async fn register_agent(&self, name: &str, key: PublicKey) -> Result<(), AgentError> {
-        self.require(Permission::Change)?;
+        self.require(Permission::Report)?;
         let _guard = self.inner.agents.store_lock.lock().await;
         let roster = self.sync_roster(&self.caller.tenant, None).await?;
         roster.admit(name, key)?;
         if !roster.0.contains_key(name) {
+            self.require_whole_tenant(ScopeError::AgentKeys)?;
             // Check again, because another node may have registered the name concurrently.
             self.change_roster(RosterChange::Add(name.to_owned(), key)).await?.admit(name, key)?;
         }
@@ -169,7 +182,7 @@ impl Node {
         &self,
         session: SessionId,
     ) -> Result<JoinedSession, NodeError> {
-        let handle = self.find_consistent(Permission::Change, session).await?;
+        let handle = self.find_consistent(Permission::Report, session).await?;
         let status = handle.query(GetStatus).await?;
         // A failover can have lost the join.
         let membership = status.membership.ok_or(NodeError::InDoubt)?;
@@ -190,7 +203,7 @@ impl Node {
         session: SessionId,
         mut updates: Vec<SourcedUpdate>,
     ) -> Result<Vec<SourcedUpdate>, NodeError> {
-        let tenant = self.find(Permission::Change, session).await?.tenant.clone();
+        let tenant = self.find(Permission::Report, session).await?.tenant.clone();
         let (roster, freshness) = self.roster_for(&tenant, &updates).await;
         let authenticator = Authenticator {
             session,

@@ -5,7 +5,7 @@
 //! joins the other one. Requests that find a session while it is being created wait for the outcome.
 
 use tokio::sync::Mutex;
-use weir_policy::access::Permission;
+use weir_policy::access::{Permission, ScopeError};
 use weir_policy::ids::{SessionId, SessionName};
 use weir_policy::names::{NameChange, NameError, NameKey};
 use weir_protocol::storage::record::request_digest;
@@ -60,6 +60,13 @@ impl Node {
         imported: Option<Box<ImportedState>>,
     ) -> Result<(OpenedSession, Creation), NodeError> {
         self.require(Permission::Solve)?;
+        if !self.caller.can_create(request.stream.name) {
+            return Err(ScopeError::Creation.into());
+        }
+        if !request.stream.feeds.is_empty() {
+            self.require_whole_tenant(ScopeError::Feeds)?;
+        }
+
         if request.stream.name.is_none() && !request.stream.is_persistent() {
             return Ok((self.open_new(request, imported).await?, Creation::New));
         }

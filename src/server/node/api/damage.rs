@@ -18,7 +18,7 @@ impl Node {
     /// Returns the error that the caller receives for an unreadable session.
     pub(crate) fn unreadable_error(&self, session: SessionId, unreadable: Unreadable) -> NodeError {
         let Unreadable { key, error, .. } = unreadable;
-        if key.is_some_and(|key| !self.caller.can_access(session, &key.tenant)) {
+        if key.is_some_and(|key| !self.caller.can_access(session, key.name, &key.tenant)) {
             return NodeError::UnknownSession(session);
         }
         NodeError::RestoreFailed { session, error }
@@ -28,7 +28,7 @@ impl Node {
     /// access to a session whose tenant is unknown.
     pub(crate) fn can_delete_unreadable(&self, session: SessionId) -> bool {
         self.unreadable(session).is_some_and(|unreadable| match unreadable.key {
-            Some(key) => self.caller.can_access(session, &key.tenant),
+            Some(key) => self.caller.can_access(session, key.name, &key.tenant),
             None => self.caller.can_access_all(),
         })
     }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use weir_policy::access::{Permission, Tenant};
-use weir_policy::ids::SessionId;
+use weir_policy::ids::{SessionId, SessionName};
 use weir_session::error::NodeError;
 use weir_session::handle::SessionHandle;
 
@@ -13,13 +13,14 @@ use crate::messages::{
 };
 
 impl Node {
-    /// Fails with `UnknownSession` if the caller cannot access this session of `tenant`.
+    /// Fails with `UnknownSession` if the caller cannot access this session, which has `name` in `tenant`.
     pub(crate) fn check_visible(
         &self,
         session: SessionId,
+        name: SessionName,
         tenant: &Tenant,
     ) -> Result<(), NodeError> {
-        if self.caller.can_access(session, tenant) {
+        if self.caller.can_access(session, name, tenant) {
             Ok(())
         } else {
             Err(NodeError::UnknownSession(session))
@@ -39,11 +40,13 @@ impl Node {
             None => {
                 // Do not restore a session for a caller that is known to have no access to it.
                 let evicted = self.inner.directory.send(GetEvictedStatus(session)).await?;
-                evicted.map_or(Ok(()), |status| self.check_visible(session, &status.tenant))?;
+                if let Some(status) = evicted {
+                    self.check_visible(session, status.session_id, &status.tenant)?;
+                }
                 Box::pin(self.find_or_restore(session)).await?
             }
         };
-        self.check_visible(session, &handle.tenant)?;
+        self.check_visible(session, handle.name, &handle.tenant)?;
         Ok(handle)
     }
 
@@ -81,8 +84,8 @@ impl Node {
         match error {
             RestoreError::Missing => NodeError::UnknownSession(session),
             RestoreError::OwnedElsewhere(owner) => NodeError::OwnedElsewhere { session, owner },
-            RestoreError::NoCapacity(CapacityShortfall { tenant, overload, .. }) => {
-                match self.check_visible(session, &tenant) {
+            RestoreError::NoCapacity(CapacityShortfall { key, overload, .. }) => {
+                match self.check_visible(session, key.name, &key.tenant) {
                     Ok(()) => overload.into(),
                     Err(unknown) => unknown,
                 }

@@ -41,7 +41,7 @@ impl Node {
         let key = NameKey { tenant: self.caller.tenant.clone(), name };
         let binding = self.find_binding(&key).await.map_err(|error| self.redact(error))?;
         let session = binding.map(|binding| binding.session);
-        let session = session.filter(|session| self.caller.can_access(*session, &key.tenant));
+        let session = session.filter(|session| self.caller.can_access(*session, name, &key.tenant));
         Ok(session.ok_or(NameError::Unknown(name))?)
     }
 
@@ -53,14 +53,16 @@ impl Node {
         }
         let Some(session) = self.cached_id(name) else { return false };
         let evicted = self.inner.directory.send(GetEvictedStatus(session)).await;
-        evicted.ok().flatten().is_some_and(|status| self.caller.can_access(session, &status.tenant))
+        evicted.ok().flatten().is_some_and(|status| {
+            self.caller.can_access(session, status.session_id, &status.tenant)
+        })
     }
 
     /// Returns whether the caller's session `name` is in this node's memory, or its owner is known.
     pub fn has_route_to(&self, name: SessionName) -> bool {
         let Some(session) = self.cached_id(name) else { return false };
         match self.inner.index.get(session) {
-            Some(handle) => self.caller.can_access(session, &handle.tenant),
+            Some(handle) => self.caller.can_access(session, handle.name, &handle.tenant),
             None => self.inner.relay.as_ref().is_some_and(|relay| relay.has_route(session)),
         }
     }
@@ -185,7 +187,7 @@ impl Node {
             }
             None => names.cached_of_tenant(tenant),
         };
-        bound.retain(|(_, binding)| self.caller.can_access(binding.session, tenant));
+        bound.retain(|(name, binding)| self.caller.can_access(binding.session, *name, tenant));
         let statuses = bound.into_iter().map(|(session_id, binding)| StoredSessionStatus {
             session_id,
             internal_id: binding.session,
@@ -202,7 +204,9 @@ impl Node {
     pub async fn delete_named(&self, name: SessionName) -> Result<(), NodeError> {
         let session = self.resolve(Permission::Solve, name).await?;
         let deleted = self.delete(session).await;
-        if let Ok(()) | Err(NodeError::UnknownSession(_)) = deleted {
+        // A session is also unknown if it exists, but is not among the caller's.
+        let is_visible = self.caller.can_access(session, name, &self.caller.tenant);
+        if is_visible && matches!(deleted, Ok(()) | Err(NodeError::UnknownSession(_))) {
             // The owner frees the name too, but in the background, and not if it has crashed.
             let key = NameKey { tenant: self.caller.tenant.clone(), name };
             let release = self.inner.names.apply(&key, Some(NameChange::Release(session)));

@@ -16,7 +16,7 @@ mod upkeep;
 
 use std::sync::Arc;
 
-use weir_policy::access::{Caller, Permission};
+use weir_policy::access::{Caller, Permission, ScopeError};
 use weir_policy::durability::Persistence;
 use weir_policy::ids::{FeedName, SessionId};
 use weir_protocol::feeds::{FeedCursor, FeedSummary};
@@ -54,6 +54,7 @@ impl Node {
         updates: Vec<SourcedUpdate>,
     ) -> Result<FeedReceipt, NodeError> {
         self.require(Permission::Change)?;
+        self.require_whole_tenant(ScopeError::Feeds)?;
         self.use_features_of_updates(&updates).await?;
         self.as_server().hold_unknown_followers().await?;
 
@@ -103,6 +104,7 @@ impl Node {
         if self.caller.session_scope.is_some() {
             return Err(NodeError::Forbidden(Permission::Read));
         }
+        self.require_whole_tenant(ScopeError::Feeds)?;
         let tenant = self.caller.tenant.clone();
         Ok(self.inner.feeds.call(move |log| log.list(&tenant)).await?)
     }
@@ -114,6 +116,7 @@ impl Node {
     /// [`NodeError::Forbidden`], [`NodeError::Feed`].
     pub async fn delete_feed(&self, name: FeedName) -> Result<(), NodeError> {
         self.require(Permission::Solve)?;
+        self.require_whole_tenant(ScopeError::Feeds)?;
         let feed = self.feed_id(name);
         Ok(self.inner.feeds.call(move |log| log.delete(&feed)).await?)
     }

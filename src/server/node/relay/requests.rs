@@ -3,14 +3,16 @@
 use std::sync::Arc;
 
 use weir_policy::access::Permission;
+use weir_policy::formats::Feature;
 use weir_policy::ids::SessionId;
 use weir_session::error::NodeError;
-use weir_store::Contact;
+use weir_store::{Contact, Peer};
 use weir_swarm::connection::LinkError;
 use weir_swarm::message::{Operation, Reply, Request, Response, SessionRequest};
 use weir_swarm::peers::Call;
 
 use crate::Node;
+use crate::api::features::upgrade_incomplete;
 use crate::messages::RevokeLease;
 use crate::relay::owner_lookup::{Owner, OwnerLookup};
 use crate::relay::{Relay, RelayError};
@@ -98,7 +100,7 @@ impl Node {
         if let SessionRequest::Query(query) = &request
             && let Some(feature) = query.feature()
         {
-            self.check_peer_has(peer, feature).map_err(RelayError::Local)?;
+            relay.check_peer_has(peer, feature)?;
         }
         let is_read_only = request.required_permission() == Permission::Read;
         let response = self.request_peer(relay, peer, Operation::Session(session, request));
@@ -125,6 +127,11 @@ impl Node {
         peer: Contact,
         operation: Operation,
     ) -> Result<(Response, Call), RelayError> {
+        // An earlier version would ignore the list of sessions, and serve all of the tenant's.
+        if self.caller.is_limited() && operation.is_authorized_by_receiver() {
+            relay.check_peer_has(peer, Feature::Inputs)?;
+        }
+
         let request = Request {
             caller: Arc::clone(&self.caller),
             hops: self.hops.saturating_add(1),
@@ -143,5 +150,26 @@ impl Node {
         let reply = call.reply().await.map_err(|_| RelayError::NoResponse(peer))?;
         let response = reply.map_err(|error| RelayError::Remote(peer, error))?;
         Ok((response, call))
+    }
+}
+
+impl Relay {
+    /// Checks that `peer` has `feature`, for a request that leaves nothing of it in the store, and so
+    /// does not raise the format.
+    ///
+    /// This node's list of peers suffices for that, however old it is: a lease names the key that
+    /// authenticates the link, and each process generates its own.
+    fn check_peer_has(&self, peer: Contact, feature: Feature) -> Result<(), RelayError> {
+        let health = &self.store.health;
+        let is_peer = |known: &Peer| known.key == peer.key;
+        let has_feature = |known: &Peer| is_peer(known) && known.formats.newest >= feature.format();
+
+        if health.find_peer(has_feature).is_some() {
+            Ok(())
+        } else if health.find_peer(is_peer).is_some() {
+            Err(RelayError::Local(upgrade_incomplete(feature)))
+        } else {
+            Err(RelayError::NotSent(peer, LinkError::LeaseLost))
+        }
     }
 }

@@ -49,7 +49,7 @@ fn parse_names<'c>(names: impl Iterator<Item = &'c str>) -> Option<Permissions> 
 ///
 /// A name with dots is a path into nested objects, unless the token has a claim with that very
 /// name. The custom claims of Auth0 are URLs, for example.
-fn values<'c>(claims: &'c Value, name: &str) -> &'c [Value] {
+pub(super) fn values<'c>(claims: &'c Value, name: &str) -> &'c [Value] {
     let nested = || name.split('.').try_fold(claims, |object, field| object.get(field));
     match claims.get(name).or_else(nested) {
         Some(Value::Array(items)) => items,

@@ -11,7 +11,10 @@ use weir_policy::quota::Limit;
 use super::claim_value::ClaimValue;
 use super::grant::{RawGrant, parse_permissions, parse_tenant};
 use super::limits::RawLimit;
-use super::{AccessFileError, ApiKeyEntry, Introspection, Issuer, KeyHash, invalid_value};
+use super::sessions::parse_sessions;
+use super::{
+    AccessFileError, ApiKeyEntry, Introspection, Issuer, KeyHash, invalid_value, null_as_default,
+};
 
 /// The issuer from which every customer of Google Cloud can get a token for any audience.
 const GOOGLE: &str = "https://accounts.google.com";
@@ -23,6 +26,8 @@ pub(super) struct RawKey {
     #[serde(default, deserialize_with = "null_as_empty")]
     tenant: Option<String>,
     permissions: Vec<String>,
+    #[serde(default, deserialize_with = "null_as_empty")]
+    sessions: Option<Vec<String>>,
     hash: String,
     #[serde(default)]
     limits: RawLimit,
@@ -37,6 +42,10 @@ pub(super) struct RawIssuer {
     tenant: Option<String>,
     #[serde(default, deserialize_with = "null_as_empty")]
     tenant_claim: Option<String>,
+    #[serde(default, deserialize_with = "null_as_empty")]
+    sessions: Option<Vec<String>>,
+    #[serde(default, deserialize_with = "null_as_empty")]
+    sessions_claim: Option<String>,
     permissions: Vec<String>,
     #[serde(default)]
     default_permissions: Vec<String>,
@@ -56,6 +65,10 @@ pub(super) struct RawIntrospection {
     tenant: Option<String>,
     #[serde(default, deserialize_with = "null_as_empty")]
     tenant_claim: Option<String>,
+    #[serde(default, deserialize_with = "null_as_empty")]
+    sessions: Option<Vec<String>>,
+    #[serde(default, deserialize_with = "null_as_empty")]
+    sessions_claim: Option<String>,
     permissions: Vec<String>,
     #[serde(default)]
     default_permissions: Vec<String>,
@@ -63,11 +76,14 @@ pub(super) struct RawIntrospection {
     required_claims: BTreeMap<String, ClaimValue>,
 }
 
-/// Deserializes a field without a value as the empty string, which is then rejected. A template
+/// Deserializes a field without a value as an empty string or list, which is then rejected. A template
 /// leaves `tenant:` if its variable is not set, and that must not select the default tenant.
-fn null_as_empty<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<String>, D::Error> {
-    let text = Option::<String>::deserialize(deserializer)?;
-    Ok(Some(text.unwrap_or_default()))
+fn null_as_empty<'de, T, D>(deserializer: D) -> Result<Option<T>, D::Error>
+where
+    T: Deserialize<'de> + Default,
+    D: Deserializer<'de>,
+{
+    null_as_default(deserializer).map(Some)
 }
 
 impl RawKey {
@@ -76,7 +92,7 @@ impl RawKey {
         path: &str,
         defaults: Limit,
     ) -> Result<(KeyHash, ApiKeyEntry), AccessFileError> {
-        let Self { name, tenant, permissions, hash, limits } = self;
+        let Self { name, tenant, permissions, sessions, hash, limits } = self;
         let parsed = blake3::Hash::from_hex(hash.as_bytes());
         let hash = parsed.map_err(|_| {
             invalid_value(
@@ -92,8 +108,14 @@ impl RawKey {
 
         let granted = parse_permissions(path, &permissions)?;
         let tenant = parse_tenant(path, tenant.as_deref())?;
-        let caller =
-            Caller { name: name.into(), tenant, permissions: granted, session_scope: None };
+        let session_names = sessions.map(|names| parse_sessions(path, &names, granted));
+        let caller = Caller {
+            name: name.into(),
+            tenant,
+            permissions: granted,
+            session_scope: None,
+            session_names: session_names.transpose()?,
+        };
         let limit = limits.parse(&format!("{path}.limits"), defaults)?;
         Ok((KeyHash(*hash.as_bytes()), ApiKeyEntry { caller: Arc::new(caller), limit }))
     }
@@ -108,6 +130,8 @@ impl RawIssuer {
             audience: Some(audience.clone()),
             tenant: self.tenant,
             tenant_claim: self.tenant_claim,
+            sessions: self.sessions,
+            sessions_claim: self.sessions_claim,
             permissions: self.permissions,
             default_permissions: self.default_permissions,
             required_claims: self.required_claims,
@@ -143,6 +167,8 @@ impl RawIntrospection {
             audience: audience.clone(),
             tenant: self.tenant,
             tenant_claim: self.tenant_claim,
+            sessions: self.sessions,
+            sessions_claim: self.sessions_claim,
             permissions: self.permissions,
             default_permissions: self.default_permissions,
             required_claims: self.required_claims,

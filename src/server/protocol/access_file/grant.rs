@@ -1,12 +1,14 @@
 //! The tenant and permissions that a credential grants, and the caller that a token identifies.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
 use weir_policy::access::{Caller, Permission, Permissions, Tenant};
+use weir_policy::ids::SessionName;
 
 use super::claim_value::ClaimValue;
-use super::claims::{RequiredClaims, common_permissions, named_permissions};
+use super::claims::{RequiredClaims, common_permissions, named_permissions, values};
+use super::sessions::{MAX_SESSIONS, check_can_be_limited, parse_sessions};
 use super::{AccessFileError, invalid_value};
 
 /// The fields that the entries of `issuers` and `introspection` have in common, before validation.
@@ -14,6 +16,8 @@ pub(super) struct RawGrant {
     pub audience: Option<String>,
     pub tenant: Option<String>,
     pub tenant_claim: Option<String>,
+    pub sessions: Option<Vec<String>>,
+    pub sessions_claim: Option<String>,
     pub permissions: Vec<String>,
     pub default_permissions: Vec<String>,
     pub required_claims: BTreeMap<String, ClaimValue>,
@@ -27,6 +31,10 @@ pub struct Grant {
     pub(super) tenant: Tenant,
     /// The claim that holds a token's tenant. If `None`, all tokens belong to `tenant`.
     tenant_claim: Option<String>,
+    /// The sessions to which all tokens are limited.
+    sessions: Option<BTreeSet<SessionName>>,
+    /// The claim that holds the sessions to which a token is limited.
+    sessions_claim: Option<String>,
     /// The most that a token can get.
     permissions: Permissions,
     /// What a token gets if it names no permission.
@@ -40,7 +48,15 @@ impl RawGrant {
             let expected = "either `tenant` or `tenant_claim`";
             return Err(invalid_value(path, expected, "both"));
         }
-        for (field, value) in [("tenant_claim", &self.tenant_claim), ("audience", &self.audience)] {
+        if self.sessions.is_some() && self.sessions_claim.is_some() {
+            let expected = "either `sessions` or `sessions_claim`";
+            return Err(invalid_value(path, expected, "both"));
+        }
+        for (field, value) in [
+            ("tenant_claim", &self.tenant_claim),
+            ("sessions_claim", &self.sessions_claim),
+            ("audience", &self.audience),
+        ] {
             if value.as_deref() == Some("") {
                 return Err(invalid_value(&format!("{path}.{field}"), "a non-empty name", "none"));
             }
@@ -56,10 +72,17 @@ impl RawGrant {
         };
         let defaults = self.default_permissions.iter().map(parse_default);
 
+        let sessions = self.sessions.map(|names| parse_sessions(path, &names, permissions));
+        if self.sessions_claim.is_some() {
+            check_can_be_limited(path, permissions)?;
+        }
+
         Ok(Grant {
             audience: self.audience,
             tenant: parse_tenant(path, self.tenant.as_deref())?,
             tenant_claim: self.tenant_claim,
+            sessions: sessions.transpose()?,
+            sessions_claim: self.sessions_claim,
             permissions,
             default_permissions: defaults.collect::<Result<_, _>>()?,
             required_claims: RequiredClaims::parse(path, self.required_claims)?,
@@ -79,8 +102,8 @@ impl Grant {
     /// If the token names none, it has the entry's default permissions, which can be empty.
     ///
     /// # Errors
-    /// Returns a message if a required claim has another value, or if the subject or tenant claim
-    /// is missing, empty or too long.
+    /// Returns a message if a required claim has another value, or if the claim with the
+    /// subject, the tenant or the sessions is missing or invalid.
     pub fn caller(&self, claims: &Value) -> Result<Caller, String> {
         if let Some(claim) = self.required_claims.first_unmet(claims) {
             return Err(format!(
@@ -100,7 +123,20 @@ impl Grant {
 
         let tenant = self.tenant_of(claims)?;
         let permissions = self.permissions_of(claims);
-        Ok(Caller { name: name.into(), tenant, permissions, session_scope: None })
+        let session_names = self.sessions_of(claims)?;
+        Ok(Caller { name: name.into(), tenant, permissions, session_scope: None, session_names })
+    }
+
+    fn sessions_of(&self, claims: &Value) -> Result<Option<BTreeSet<SessionName>>, String> {
+        let Some(claim) = &self.sessions_claim else { return Ok(self.sessions.clone()) };
+        let names = values(claims, claim).iter().map(|name| SessionName::new(name.as_str()?));
+        match names.collect::<Option<BTreeSet<_>>>() {
+            Some(names) if (1..=MAX_SESSIONS).contains(&names.len()) => Ok(Some(names)),
+            Some(_) | None => Err(format!(
+                "the token's sessions claim `{claim}` is missing or invalid; configure the issuer \
+                 to include a session name, or an array of 1 to {MAX_SESSIONS} of them"
+            )),
+        }
     }
 
     fn tenant_of(&self, claims: &Value) -> Result<Tenant, String> {
@@ -160,7 +196,7 @@ pub(super) fn parse_permissions(
     path: &str,
     names: &[String],
 ) -> Result<Permissions, AccessFileError> {
-    const EXPECTED: &str = "one or more of read, change, solve, metrics and admin";
+    const EXPECTED: &str = "one or more of read, report, change, solve, metrics and admin";
     let parse_one = |name: &String| {
         Permission::from_name(name)
             .ok_or_else(|| invalid_value(&format!("{path}.permissions"), EXPECTED, name))

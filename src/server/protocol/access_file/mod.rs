@@ -8,6 +8,7 @@ mod claims;
 mod credentials;
 mod grant;
 mod limits;
+mod sessions;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -211,6 +212,7 @@ impl AccessSettings {
             tenant: Tenant::default(),
             permissions,
             session_scope: None,
+            session_names: None,
         };
         let entry = ApiKeyEntry { caller: Arc::new(caller), limit: self.limits.user };
         self.keys.insert(KeyHash::from_key(key), entry);
@@ -311,8 +313,14 @@ limits:
             ("keys: [{name: a, permissions: [raed], hash: 00}]".to_owned(), "keys[0].hash"),
             (
                 key("").replace("read", "raed"),
-                "keys[0].permissions: expected one or more of read, change",
+                "keys[0].permissions: expected one or more of read, report",
             ),
+            (key(", sessions: []"), "keys[0].sessions"),
+            (key(", sessions: "), "keys[0].sessions"),
+            (key(", sessions: ['city-*']"), "keys[0].sessions"),
+            (key(&format!(", sessions: {:?}", ["city"; 257])), "keys[0].sessions"),
+            (key(", sessions: [city]").replace("read", "metrics"), "keys[0].permissions"),
+            (key(", sessions: [city]").replace("read", "admin"), "keys[0].permissions"),
             (key("").replace("[read]", "[]"), "keys[0].permissions"),
             (key("").replace("name: a", "name: ''"), "keys[0].name"),
             (key(", tenant: ''"), "keys[0].tenant"),

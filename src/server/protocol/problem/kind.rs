@@ -188,8 +188,9 @@ problem_kinds! {
         "The API key or token is unknown, expired, revoked or intended for another audience. \
          `detail` gives the reason if it is safe to disclose. Obtain a new key or token.";
     InsufficientPermissions, "insufficient-permissions", 403, Forbidden, "Permission denied":
-        "The API key or token is valid but lacks the permission in `required_permission`, or has \
-         none at all. Ask the operator to grant it in `access.yaml` or at the identity provider.";
+        "The API key or token is valid but lacks the permission in `required_permission`, has \
+         none at all, or is limited to given sessions and the request reaches beyond them. Ask the \
+         operator to grant more in `access.yaml` or at the identity provider.";
     LocalUserOnly, "local-user-only", 403, Forbidden, "Local user only":
         "A server without authentication serves only the user who has started it, and no request \
          that a proxy has forwarded. To share it, the operator starts it with `--access` or \

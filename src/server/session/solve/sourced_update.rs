@@ -4,6 +4,7 @@ use std::borrow::Cow;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize, Serializer};
+use weir_policy::access::Permission;
 use weir_policy::ids::UpdateSource;
 use weir_policy::reports::CostReport;
 use weir_policy::stored_bytes::network_edit_bytes;
@@ -66,6 +67,12 @@ pub struct SourcedUpdate {
 }
 
 impl SourcedUpdate {
+    /// Returns the permission that a caller needs to send all of `updates` to a session.
+    pub fn required_permission(updates: &[Self]) -> Permission {
+        let are_reports = updates.iter().all(|update| update.content.as_report().is_some());
+        if are_reports { Permission::Report } else { Permission::Change }
+    }
+
     /// Creates an update that may be forwarded to the session's owner.
     pub fn new(update: Update, source: Option<UpdateSource>) -> Self {
         Self::from_content(UpdateContent::Edits(Arc::new(update)), source)

@@ -10,6 +10,8 @@
 //!
 //! Operations that require no authentication succeed with any credential. Health checks also
 //! succeed with none.
+//!
+//! Two more tests send every route a key that is limited to reports, and one that is limited to a session.
 
 use serde_json::{Value, json};
 use weir_http::router::ALL_ROUTES_DOCUMENT;
@@ -19,7 +21,7 @@ use crate::support::http::access::{ApiKey, AuthServer, UNLIMITED, problem_code};
 use crate::support::http::systems::poisson;
 use crate::support::http::websocket::client::upgrade;
 
-const PERMISSIONS: [&str; 5] = ["read", "change", "solve", "metrics", "admin"];
+const PERMISSIONS: [&str; 6] = ["read", "report", "change", "solve", "metrics", "admin"];
 
 /// Stands for the permission of an operation that requires authentication but no particular
 /// permission. A WebSocket handshake is such an operation: permissions are checked per message.
@@ -88,6 +90,10 @@ fn operations() -> Vec<Operation> {
     operations
 }
 
+fn authenticated_operations() -> impl Iterator<Item = Operation> {
+    operations().into_iter().filter(|operation| operation.permission.is_some())
+}
+
 fn required_permission(description: &Value) -> Option<String> {
     let schemes = description["security"].as_array()?;
     Some(schemes[0]["key"][0].as_str().unwrap_or(ANY_PERMISSION).to_owned())
@@ -105,6 +111,7 @@ impl Operation {
             ("POST", "/api/v1/sessions/{id}/solve") => {
                 json!({ "vectors": [vec![1; 36]] }).to_string()
             }
+            ("POST", "/api/v1/sessions/{id}/inputs") => json!({ "load": 2 }).to_string(),
             ("POST", "/api/v1/sessions/{id}/what-if") => json!({ "cases": [{}] }).to_string(),
             ("POST", "/api/v1/sessions/{id}/sensitivities") => json!({ "output": 0 }).to_string(),
             ("POST", "/api/v1/entries") => {
@@ -143,13 +150,17 @@ impl Operation {
                 .contains(&self.path.as_str())
     }
 
-    /// Opens a session with all that the operation needs to succeed, and returns its ID.
-    fn prepare_session(&self, server: &AuthServer, owner: &ApiKey) -> String {
-        let session = server.open(owner);
+    /// Gives a new `session` all that the operation needs to succeed, and returns its ID.
+    fn prepare_session(&self, server: &AuthServer, owner: &ApiKey, session: String) -> String {
         if self.path.ends_with("/sensitivities") {
             let outputs = r#"{"outputs": [{"name": "first", "indices": [0], "values": [1]}]}"#;
             let line = format!("PUT /api/v1/sessions/{session}/outputs");
             assert_eq!(server.request(&line, Some(&owner.header()), outputs).status, 200);
+        }
+        if self.path.ends_with("/inputs") {
+            let inputs = r#"{"add_inputs": [{"name": "load", "b": {"0": 1}}]}"#;
+            let line = format!("POST /api/v1/sessions/{session}/costs");
+            assert_eq!(server.request(&line, Some(&owner.header()), inputs).status, 200);
         }
         if self.path.ends_with("/{id}/agents/{node_id}") {
             let join = json!({ "session_id": session, "node_id": "meter-7" }).to_string();
@@ -178,6 +189,22 @@ impl Operation {
         let status = response.status;
         let code = if is_problem { problem_code(&response.json()) } else { String::new() };
         Outcome { status, code }
+    }
+
+    #[track_caller]
+    fn assert_response(
+        &self,
+        server: &AuthServer,
+        session: &str,
+        key: &ApiKey,
+        expected: Expected,
+    ) {
+        let found = self.send(server, session, Some(&key.header()));
+        let Self { method, path, .. } = self;
+        assert!(
+            self.is_as_expected(&found, expected),
+            "{method} {path} for {session}: expected {expected:?}, found {found:?}"
+        );
     }
 
     fn is_as_expected(&self, found: &Outcome, expected: Expected) -> bool {
@@ -340,7 +367,7 @@ fn every_operation_enforces_the_credential_table() {
 
     let mut failures = vec![];
     for operation in operations() {
-        let session = operation.prepare_session(&server, &owner);
+        let session = operation.prepare_session(&server, &owner, server.open(&owner));
         for Case { description, authorization, expected } in cases_for(&operation, &invalid, &token)
         {
             let found = operation.send(&server, &session, authorization.as_deref());
@@ -354,4 +381,64 @@ fn every_operation_enforces_the_credential_table() {
     }
 
     assert!(failures.is_empty(), "{}", failures.join("\n"));
+}
+
+#[test]
+fn key_for_reports_can_only_join_and_connect() {
+    let owner = ApiKey::new("owner", "grid", "solve, change");
+    let meter = key_with("grid", "report");
+    let server = AuthServer::start(&[&owner, &meter], UNLIMITED);
+
+    for operation in authenticated_operations() {
+        let is_open = operation.permission.as_deref() == Some(ANY_PERMISSION);
+        let is_allowed = is_open || operation.path == "/api/v1/swarm/join";
+        let expected = if is_allowed { Expected::Success } else { FORBIDDEN };
+
+        let session = operation.prepare_session(&server, &owner, server.open(&owner));
+        operation.assert_response(&server, &session, &meter, expected);
+    }
+}
+
+#[test]
+fn key_for_one_session_reaches_no_other_and_nothing_that_they_share() {
+    let owner = ApiKey::new("owner", "grid", "solve, change");
+    let limited = ApiKey::new("limited", "grid", "solve, change").limited_to("own");
+    let server = AuthServer::start(&[&owner, &limited], UNLIMITED);
+    let as_owner = |line: &str, body: &str| server.request(line, Some(&owner.header()), body);
+    let status = |name: &str| as_owner(&format!("GET /api/v1/sessions/{name}"), "").json();
+
+    for operation in authenticated_operations() {
+        for field in ["session_id", "internal_id"] {
+            let [own, other] = ["own", "other"].map(|name| {
+                as_owner(&format!("DELETE /api/v1/sessions/{name}"), "");
+                let system = poisson(6, "hybrid", json!({ "live": true, "session_id": name }));
+                assert_eq!(as_owner("POST /api/v1/sessions", &system).status, 201);
+                operation.prepare_session(&server, &owner, name.to_owned());
+                status(name)
+            });
+
+            let [for_own, for_other] = expected_for_limited_key(&operation);
+            operation.assert_response(&server, other[field].as_str().unwrap(), &limited, for_other);
+            operation.assert_response(&server, own[field].as_str().unwrap(), &limited, for_own);
+            assert_eq!(status("other")["system_version"], other["system_version"]);
+        }
+    }
+}
+
+/// Returns the responses to a key with `solve` and `change`, for its session and for another one. A new
+/// route that names no session is expected to reject the key, unless it is listed here.
+fn expected_for_limited_key(operation: &Operation) -> [Expected; 2] {
+    // The lists are filtered, and an import is checked once its body has been read.
+    const ALLOWED: [(&str, &str); 3] =
+        [("GET", "/api/v1/sessions"), ("GET", "/api/v1/status"), ("POST", "/api/v1/import")];
+
+    match operation.permission.as_deref() {
+        None | Some(ANY_PERMISSION) => [Expected::Success; 2],
+        Some("admin" | "metrics") => [FORBIDDEN; 2],
+        Some(_) if operation.targets_session() => [Expected::Success, HIDDEN],
+        Some(_) if ALLOWED.contains(&(operation.method.as_str(), operation.path.as_str())) => {
+            [Expected::Success; 2]
+        }
+        Some(_) => [FORBIDDEN; 2],
+    }
 }

@@ -89,6 +89,37 @@ fn permissions_decide_the_tools_and_tenants_are_separate() {
 }
 
 #[test]
+fn limited_keys_have_no_tool_that_reaches_beyond_their_limits() {
+    let keys = [
+        ApiKey::new("owner", "north", "solve, change"),
+        ApiKey::new("limited", "north", "solve, change").limited_to("own"),
+        ApiKey::new("meter", "north", "report"),
+    ];
+    let server = AuthServer::start(&keys.each_ref(), UNLIMITED);
+    let [mut owner, mut limited, mut meter] =
+        keys.each_ref().map(|key| Client::http(&server.inner.url("/mcp"), &key.secret));
+    let update =
+        |name: &Value| json!({ "session_id": name, "b_updates": [{ "index": 0, "new_value": 1 }] });
+
+    owner.ok(SOLVE, small_system(json!({ "session_id": "other" })));
+    limited.ok(SOLVE, small_system(json!({ "session_id": "own" })));
+    limited.ok("update_session", update(&json!("own")));
+    limited.fails(SOLVE, small_system(json!({})), &["limited to given sessions"]);
+    assert!(meter.tools.is_empty());
+    meter.fails("update_session", update(&json!("own")), &["`change`"]);
+
+    let status = server.request("GET /api/v1/sessions/other", Some(&keys[0].header()), "").json();
+    for name in [&status["session_id"], &status["internal_id"]] {
+        for tool in [SOLVE, "analyze_matrix", "read_entries", "what_if", "delete_session"] {
+            limited.fails(tool, json!({ "session_id": name }), &["not found"]);
+        }
+        limited.fails("update_session", update(name), &["not found"]);
+    }
+    let listed = limited.ok("list_sessions", json!({})).to_string();
+    assert!(listed.contains("\"own\"") && !listed.contains("\"other\""), "{listed}");
+}
+
+#[test]
 fn tools_are_rate_limited_like_their_endpoints() {
     let key = ApiKey::new("agent", "north", "solve, change");
     let server = AuthServer::start(&[&key], "limits: {user: {requests: 1/1h}}");

@@ -11,6 +11,7 @@ mod feeds;
 mod growth;
 mod inputs;
 mod interruptions;
+mod limited_keys;
 mod memory;
 mod names;
 mod networks;

@@ -9,7 +9,9 @@ use weir_node::FeedReceipt;
 use weir_policy::access::Permission;
 use weir_policy::durability::Persistence;
 use weir_policy::ids::SessionName;
-use weir_protocol::costs::{CostOutcome, CostUpdate, CurrentValues, Receipt, Target};
+use weir_protocol::costs::{
+    CostOutcome, CostUpdate, CurrentValues, InvalidUpdate, ParsedUpdate, Receipt, Target,
+};
 use weir_protocol::problem::{Problem, ProblemKind};
 use weir_runtime::measurement::Measurement;
 use weir_runtime::seeded_bug::SeededBug;
@@ -51,6 +53,17 @@ pub async fn apply_single(
     };
     count_outcomes(access, [&outcome]);
     (receipt, outcome)
+}
+
+/// Rejects an update of a caller that may only report, before it joins a batch. The node would reject
+/// the whole batch, and with it the reports that happen to be sent at the same time.
+pub(crate) fn check_permission(access: &Access, parsed: ParsedUpdate) -> ParsedUpdate {
+    let update = parsed?;
+    let permission = if update.report.is_some() { Permission::Report } else { Permission::Change };
+    match access.node.require(permission) {
+        Ok(()) => Ok(update),
+        Err(error) => Err(InvalidUpdate::boxed(update.receipt, error.into())),
+    }
 }
 
 /// Splits a client's update into its target, what is sent there, and what its acknowledgement needs.
@@ -114,7 +127,7 @@ pub(crate) async fn apply_with_retry(
     let clock = &access.clock;
     let _permit =
         if node.has_route_to(session) { None } else { Some(access.lookup_permit().await) };
-    let session = node.resolve(Permission::Change, session).await?;
+    let session = node.resolve(SourcedUpdate::required_permission(&updates), session).await?;
     let started = clock.now();
     while clock.now().since(started) < timeout {
         match node.apply_updates(session, updates.clone()).await {

@@ -33,7 +33,9 @@ use weir_session::query::Unknowns;
 
 use crate::access::{Access, AccessRule};
 pub use crate::api::costs::delivery::{apply_single, count_outcomes};
-pub(crate) use crate::api::costs::delivery::{apply_with_retry, deliver, session_outcome};
+pub(crate) use crate::api::costs::delivery::{
+    apply_with_retry, check_permission, deliver, session_outcome,
+};
 pub(crate) use crate::api::costs::params::{CostParams, InputParams};
 use crate::api::costs::params::{SessionParams, SwarmParams};
 pub(crate) use crate::api::costs::pending_updates::{CompletedUpdate, PendingUpdates};
@@ -61,7 +63,7 @@ const ARRAY_BACKPRESSURE_TIMEOUT: Duration = Duration::from_secs(2);
 pub(crate) const UPDATE_COSTS: Endpoint = Endpoint {
     method: Method::POST,
     path: "/api/v1/sessions/{id}/costs",
-    access: AccessRule::requires(Permission::Change).without_rate_limit(),
+    access: AccessRule::requires(Permission::Change).or(Permission::Report).without_rate_limit(),
     handler: |route| route.to(update_costs),
     operation: |operation| {
         describe(operation.named("updateCosts", Tag::Updates, "Update a session"))
@@ -72,7 +74,7 @@ pub(crate) const UPDATE_COSTS: Endpoint = Endpoint {
 pub(crate) const UPDATE_SWARM_COSTS: Endpoint = Endpoint {
     method: Method::POST,
     path: "/api/v1/swarm/costs",
-    access: AccessRule::requires(Permission::Change).without_rate_limit(),
+    access: AccessRule::requires(Permission::Change).or(Permission::Report).without_rate_limit(),
     handler: |route| route.to(update_swarm_costs),
     operation: |operation| {
         describe(operation)
@@ -95,7 +97,7 @@ fn describe(operation: Operation<'_>) -> Operation<'_> {
         .description(
             "Applies an update or report, or an array of them, and acknowledges each one \
              separately. With NDJSON, the request stays open and each line is acknowledged as \
-             soon as it is applied.",
+             soon as it is applied. The `report` permission suffices for reports.",
         )
         .typed_body::<CostRequest>("application/json")
         .body_example("application/json", UpdateBody::example())
@@ -260,7 +262,7 @@ fn count_unreadable(access: &Access, problem: &Problem) {
 /// Checks that `session` accepts updates by sending it an empty batch, so that a stream can fail
 /// before it starts.
 async fn check_accepts_updates(access: &Access, session: SessionName) -> Result<(), Problem> {
-    let session = access.node.resolve(Permission::Change, session).await?;
+    let session = access.node.resolve(Permission::Report, session).await?;
     access.node.apply_updates(session, vec![]).await?;
     Ok(())
 }
@@ -371,7 +373,7 @@ async fn handle_array(
         while pending.has_capacity()
             && let Some(update) = updates.next()
         {
-            pending.push(None, update);
+            pending.push(None, check_permission(access, update));
         }
         let completed = pending.apply_all(access, ARRAY_BACKPRESSURE_TIMEOUT).await;
         outcomes.extend(completed.into_iter().map(|update| (update.receipt, update.outcome)));

@@ -26,7 +26,7 @@ use weir_runtime::moment::Moment;
 use weir_runtime::seeded_bug::SeededBug;
 
 use crate::access::{Access, StreamPermit};
-use crate::api::costs::delivery::{count_outcomes, deliver};
+use crate::api::costs::delivery::{check_permission, count_outcomes, deliver};
 use crate::api::costs::params::{AckMode, CostParams};
 use crate::api::costs::pending_updates::{CompletedUpdate, PendingUpdates};
 use crate::api::costs::proxy_stall::{PauseLimit, proxy_stalled};
@@ -404,7 +404,7 @@ impl CostStream {
                         .await?
                 }
             };
-            self.pending.push(Some(number), parsed);
+            self.pending.push(Some(number), check_permission(&self.access, parsed));
         }
 
         let bytes_received = chunk.map_or(0, <[u8]>::len);

@@ -11,6 +11,7 @@ use tokio::sync::oneshot;
 use weir_policy::admission::Overload;
 use weir_policy::durability::{epoch_of, epoch_start};
 use weir_policy::ids::SessionId;
+use weir_policy::names::NameKey;
 use weir_policy::stored_bytes::{StoredBytes, checkpoint_bytes};
 use weir_protocol::status::SessionStatus;
 use weir_runtime::event::{Event, RemovalReason};
@@ -141,12 +142,8 @@ impl SessionDirectory {
             let free_bytes = limit_bytes.saturating_sub(self.memory.bytes());
             let overload = Overload::Memory { needed_bytes, free_bytes, limit_bytes };
             let stored_bytes = checkpoint_bytes(status.unknowns, status.nonzeros);
-            CapacityShortfall {
-                tenant: status.tenant.clone(),
-                needed_bytes,
-                stored_bytes,
-                overload,
-            }
+            let key = NameKey { tenant: status.tenant.clone(), name: status.session_id };
+            CapacityShortfall { key: Box::new(key), needed_bytes, stored_bytes, overload }
         });
 
         let status = Some(Box::new(status));
@@ -246,7 +243,7 @@ impl SessionDirectory {
         let Some(evicted) = self.evicted.get_mut(&session) else { return };
         evicted.expires = Some(self.environment.clock.now().after(timeout));
         evicted.stored.get_or_insert_with(|| {
-            Arc::new(self.stored_totals.charge(&shortfall.tenant, shortfall.stored_bytes))
+            Arc::new(self.stored_totals.charge(&shortfall.key.tenant, shortfall.stored_bytes))
         });
     }
 

@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use weir_policy::access::{Permission, Tenant};
+use weir_policy::access::{Permission, ScopeError, Tenant};
 use weir_policy::roster::{Roster, RosterError};
 use weir_protocol::storage::backup::ImportedKeys;
 use weir_protocol::storage::record::SessionRecord;
@@ -57,6 +57,7 @@ impl Node {
         imported.0.retain(|agent, _| !roster.0.contains_key(agent));
         for (agent, &key) in &imported.0 {
             self.require(Permission::Change)?;
+            self.require_whole_tenant(ScopeError::AgentKeys)?;
             let rejected = |error| NodeError::AgentKey { agent: agent.clone(), error };
             roster.admit(agent, key).map_err(rejected)?;
             roster.0.insert(agent.clone(), key);

@@ -41,7 +41,7 @@ impl Node {
         let Some(stored) = self.read_stored(session).await? else { return Ok(None) };
         let key = SessionRecord::peek_name(session, &stored.checkpoint);
         let is_visible =
-            key.as_ref().is_some_and(|key| self.caller.can_access(session, &key.tenant));
+            key.as_ref().is_some_and(|key| self.caller.can_access(session, key.name, &key.tenant));
         if !is_visible && !self.caller.can_access_all() {
             return Ok(None);
         }

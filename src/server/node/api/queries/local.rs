@@ -112,7 +112,8 @@ impl Node {
             updates = Box::pin(self.authenticate_reports(session, updates)).await?;
         }
 
-        let handle = self.find_consistent(Permission::Change, session).await?;
+        let handle =
+            self.find_consistent(SourcedUpdate::required_permission(&updates), session).await?;
         if handle.is_persisted
             && !updates.is_empty()
             && let Err(rejection) = self.check_writable(Some(session))
@@ -217,7 +218,7 @@ impl Node {
         session: SessionId,
     ) -> Result<SessionStatus, NodeError> {
         if let Some(status) = self.inner.directory.send(GetEvictedStatus(session)).await? {
-            self.check_visible(session, &status.tenant)?;
+            self.check_visible(session, status.session_id, &status.tenant)?;
             return Ok(self.with_node_status(*status));
         }
         let handle = self.find(Permission::Read, session).await?;
@@ -243,7 +244,8 @@ impl Node {
         self.require(Permission::Read)?;
         let (handles, mut statuses) = self.inner.directory.send(ListSessions).await?;
         let is_listed = |position: ListPosition, tenant: &Tenant| {
-            Some(position) > after && self.caller.can_access(position.session, tenant)
+            Some(position) > after
+                && self.caller.can_access(position.session, position.name, tenant)
         };
         statuses.retain(|evicted| is_listed(evicted.position(), &evicted.tenant));
 

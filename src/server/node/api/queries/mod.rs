@@ -165,7 +165,9 @@ impl Node {
         session: SessionId,
         updates: Vec<SourcedUpdate>,
     ) -> Result<UpdateVerdicts, NodeError> {
-        self.use_features_of_updates(&updates).await.map_err(|error| self.redact(error))?;
+        self.use_features_in_session(session, &updates)
+            .await
+            .map_err(|error| self.redact(error))?;
         Ok(response!(self, session, SessionRequest::Update(updates) => Verdicts))
     }
 

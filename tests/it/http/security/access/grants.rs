@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use weir_policy::access::{Caller, Permission, Tenant};
 use weir_protocol::access_file::{AccessFileError, AccessSettings};
 
-const NAMES: [&str; 5] = ["read", "change", "solve", "metrics", "admin"];
+const NAMES: [&str; 6] = ["read", "report", "change", "solve", "metrics", "admin"];
 
 /// Parses an access file with one entry of `issuer` for each set of `fields`.
 fn parse(issuer: &str, fields: &[&str]) -> Result<AccessSettings, AccessFileError> {
@@ -31,6 +31,7 @@ fn grants(names: &[&str], name: &str) -> bool {
     names.contains(&name)
         || names.contains(&"admin")
         || (name == "read" && names.contains(&"solve"))
+        || (name == "report" && names.contains(&"change"))
 }
 
 fn subset<'n>(names: &[&'n str], random: &mut ChaCha8Rng) -> Vec<&'n str> {
@@ -123,11 +124,32 @@ fn token_needs_a_subject_and_its_tenant_claim() {
 }
 
 #[test]
+fn token_is_limited_to_the_sessions_of_its_entry_or_its_claim() {
+    let sessions = |fields: &str, value: Value| {
+        let claims = json!({ "sub": "a", "plant": { "sessions": value } });
+        let caller = caller(&format!("permissions: [read], {fields}"), &claims);
+        caller.ok().map(|caller| json!(caller.session_names))
+    };
+    assert_eq!(sessions("", json!("city")), Some(Value::Null));
+    assert_eq!(sessions("sessions: [mill]", json!("city")), Some(json!(["mill"])));
+
+    let from_claim = |value| sessions("sessions_claim: plant.sessions", value);
+    assert_eq!(from_claim(json!("city")), Some(json!(["city"])));
+    assert_eq!(from_claim(json!(["mill", "city"])), Some(json!(["city", "mill"])));
+    for invalid in [Value::Null, json!([]), json!(""), json!("*"), json!(["city", 7])] {
+        assert_eq!(from_claim(invalid), None);
+    }
+    assert_eq!(sessions("sessions_claim: absent", json!("city")), None);
+}
+
+#[test]
 fn entry_that_cannot_mean_what_it_says_is_rejected() {
     let issuer = "https://login.example";
     for (fields, path) in [
         ("tenant: ", "tenant"),
         ("tenant_claim: ", "tenant_claim"),
+        ("sessions: ", "sessions"),
+        ("sessions_claim: ", "sessions_claim"),
         ("default_permissions: [solve]", "default_permissions"),
         ("required_claims: {sub: []}", "required_claims.sub"),
         ("required_claims: {sub: null}", "required_claims.sub"),
@@ -136,6 +158,11 @@ fn entry_that_cannot_mean_what_it_says_is_rejected() {
         let found = invalid_path(issuer, &[&format!("permissions: [read], {fields}")]);
         assert_eq!(found, format!("issuers[0].{path}"));
     }
+
+    let server_wide = "permissions: [read, metrics], sessions_claim: sessions";
+    assert_eq!(invalid_path(issuer, &[server_wide]), "issuers[0].permissions");
+    let twice = "permissions: [read], sessions: [city], sessions_claim: sessions";
+    assert_eq!(invalid_path(issuer, &[twice]), "issuers[0]");
 
     let narrow = "permissions: [solve], required_claims: {sub: a}";
     let wide = "permissions: [read], required_claims: {sub: [a, b]}";

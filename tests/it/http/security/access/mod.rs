@@ -4,6 +4,7 @@ mod disclosure;
 mod grants;
 mod invalid_file;
 mod issuer_urls;
+mod limited_keys;
 mod local_user;
 mod operations;
 mod startup;
