@@ -13,7 +13,11 @@ use serde_json::{Value, json};
 use super::client::{Response, get, post_json};
 use crate::support::wait::eventually;
 
+/// The named sessions of every set.
 pub(crate) const NAMES: [&str; 4] = ["named", "network", "agents", "follower"];
+/// The further sessions of the sets from [`FIRST_FORMAT_WITH_INPUTS`] on.
+const NAMES_WITH_INPUTS: [&str; 2] = ["switched", "scaled"];
+pub(crate) const FIRST_FORMAT_WITH_INPUTS: u8 = 18;
 
 const SETS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/it/cases/stores");
 /// The backups of earlier formats have neither the registered keys nor the feeds.
@@ -91,12 +95,8 @@ pub(crate) fn assert_has_contents(server: SocketAddr, format: u8, saved: Saved) 
 }
 
 /// Asserts that retries are recognized, and that reports and feeds continue from the saved state.
-pub(crate) fn assert_continues(server: SocketAddr) {
-    let post = |path: &str, body: &Value| {
-        let response = post_json(server, &format!("/api/v1/{path}"), &body.to_string());
-        assert_eq!(response.status, 200, "{path}: {body}");
-        response.json()
-    };
+pub(crate) fn assert_continues(server: SocketAddr, format: u8) {
+    let post = |path: &str, body: &Value| post_accepted(server, path, body);
     for creation in creations() {
         post("sessions", &creation);
     }
@@ -117,6 +117,56 @@ pub(crate) fn assert_continues(server: SocketAddr) {
     post("swarm/costs", &json!({"feed": "prices", "delta_costs": {"indices": [1], "values": [1]}}));
     read(server, "sessions/follower/solution?settled=1").json();
     assert_eq!(export(server, "follower")["b"], json!([3.25, 3.0]));
+
+    if format >= FIRST_FORMAT_WITH_INPUTS {
+        assert_inputs_continue(server);
+    }
+}
+
+/// Asserts that the inputs still have their definitions, times, votes and quorums.
+fn assert_inputs_continue(server: SocketAddr) {
+    const READING_TIME: u64 = 1_767_225_600_000;
+    let post = |path: &str, body: Value| post_accepted(server, path, &body);
+    let report = |session: &str, agent: &str, inputs: Value| {
+        let report = json!({"type": "cost_report", "node_id": agent, "inputs": inputs});
+        post(&format!("sessions/{session}/costs"), report);
+    };
+    let solution =
+        |session: &str| read(server, &format!("sessions/{session}/solution?settled=1")).json();
+    for creation in creations_with_inputs() {
+        post("sessions", creation);
+    }
+
+    // Both values are older than the saved ones. With L3 open, each load has one edge of weight 10.
+    let late = READING_TIME - 1;
+    post("sessions/switched/costs", json!({"inputs": {"breaker": 1}, "timestamp": late}));
+    post("swarm/costs", json!({"feed": "readings", "inputs": {"city load": 0}, "timestamp": late}));
+    assert_close(&solution("switched")["x"], &json!([0, -8, -2.5]));
+
+    // The saved reports are 24, 25 and 1e6.
+    report("switched", "west", json!({"mill load": 23}));
+    let later = READING_TIME + 1;
+    post(
+        "swarm/costs",
+        json!({"feed": "readings", "inputs": {"city load": 60}, "timestamp": later}),
+    );
+    assert_close(&solution("switched")["x"], &json!([0, -7, -2.45]));
+
+    // The saved report is 2, and needs a second one. Their median makes `b` [9, 2].
+    assert_eq!(solution("scaled")["doubtful_inputs"], 1);
+    report("scaled", "south", json!({"source": 4}));
+    assert_close(&solution("scaled")["x"], &json!([2, 1]));
+
+    // Without damping, `A` has its own values again.
+    post("sessions/scaled/costs", json!({"inputs": {"damping": 0}}));
+    assert_close(&solution("scaled")["x"], &json!([29.0 / 11.0, 17.0 / 11.0]));
+}
+
+#[track_caller]
+fn post_accepted(server: SocketAddr, path: &str, body: &Value) -> Value {
+    let response = post_json(server, &format!("/api/v1/{path}"), &body.to_string());
+    assert_eq!(response.status, 200, "{path}: {body}");
+    response.json()
 }
 
 /// Asserts that the four saved validators have signed `certificate`, for the saved system.
@@ -166,6 +216,32 @@ fn creations() -> [Value; 4] {
     [named, network, agents, follower]
 }
 
+/// Returns the requests that created the sessions in [`NAMES_WITH_INPUTS`].
+fn creations_with_inputs() -> [Value; 2] {
+    let [_, mut switched, ..] = creations();
+    switched["session_id"] = json!("switched");
+    switched["vector"] = json!([0, -10, 0]);
+    switched["options"]["feeds"] = json!(["readings"]);
+    switched["inputs"] = json!([
+        {"name": "city load", "value": 50, "b": {"city": -1}},
+        {"name": "mill load", "value": 20, "b": {"mill": -1}, "min_reporters": 3},
+        {"name": "breaker", "edges": ["L3"]},
+    ]);
+
+    let diagonal = json!({"rows": [0, 1], "cols": [0, 1], "values": [1, 1]});
+    let scaled = json!({
+        "session_id": "scaled",
+        "matrix": [[4, -1], [-1, 3]],
+        "vector": [3, 2],
+        "inputs": [
+            {"name": "damping", "value": 2, "matrix": diagonal},
+            {"name": "obsolete", "value": 7, "b": {"1": 1}},
+        ],
+        "options": {"persistent": true, "min_reporters": 2},
+    });
+    [switched, scaled]
+}
+
 fn expected(format: u8, saved: Saved) -> Value {
     let mut all: Value =
         serde_json::from_slice(&fs::read(saved_file(format, "expected.json")).unwrap()).unwrap();
@@ -181,7 +257,7 @@ fn restored_id_of_unnamed(server: SocketAddr) -> String {
     let listed = read(server, "sessions").json();
     let sessions = listed["sessions"].as_array().unwrap();
     let mut ids = sessions.iter().map(|session| session["session_id"].as_str().unwrap());
-    ids.find(|id| !NAMES.contains(id)).unwrap().to_owned()
+    ids.find(|id| !NAMES.contains(id) && !NAMES_WITH_INPUTS.contains(id)).unwrap().to_owned()
 }
 
 /// Retries while the session is being taken over.

@@ -40,7 +40,7 @@ fn check_saved_redis(format: u8) {
     let listed = list_names(node.address, 10);
     assert!(NAMES.iter().all(|name| listed.contains(&name.to_string())), "{listed:?}");
     assert_has_contents(node.address, format, Saved::Redis);
-    assert_continues(node.address);
+    assert_continues(node.address, format);
     assert_eq!(redis.command(&["GET", "weir:format"]).trim(), FORMATS.oldest.to_string());
 
     // A paused node of format 12 or 16 compares these fields when it resumes. `.ci/run upgrade` has a real one.

@@ -4,6 +4,7 @@
 use std::fs;
 use std::time::Duration;
 
+use serde_json::json;
 use weir_policy::access::Tenant;
 use weir_policy::formats::FORMATS;
 use weir_policy::ids::{SessionId, SystemVersion};
@@ -12,6 +13,7 @@ use weir_runtime::ledger::Ledger;
 use weir_store::folder::FolderStorage;
 use weir_store::{SessionLog, StorageWrite};
 
+use crate::support::http::client::post_json;
 use crate::support::http::process::Process;
 use crate::support::http::saved_stores::{
     Saved, assert_continues, assert_has_contents, copy_folder, saved_file, saved_formats,
@@ -45,8 +47,30 @@ fn saved_folder_of_each_format_opens_whole() {
         server.kill();
         let server = start();
         assert_has_contents(server.address, format, Saved::Folder);
-        assert_continues(server.address);
+        assert_continues(server.address, format);
     }
+}
+
+#[test]
+fn folder_of_format_17_is_raised_only_by_the_first_use_of_inputs() {
+    let folder = tempfile::tempdir().unwrap();
+    copy_folder(&saved_file(17, "folder"), folder.path());
+    let start = || Process::start(&["--store", folder.path().to_str().unwrap()]);
+    let mark = || fs::read_to_string(folder.path().join("format")).unwrap();
+    let update = |server: &Process, body: serde_json::Value| {
+        post_json(server.address, "/api/v1/sessions/named/costs", &body.to_string()).status
+    };
+
+    let mut server = start();
+    assert_continues(server.address, 17);
+    assert_eq!(mark(), "17\n");
+
+    assert_eq!(update(&server, json!({"add_inputs": [{"name": "load", "b": {"0": 1}}]})), 200);
+    assert_eq!(mark(), "18\n");
+
+    server.kill();
+    assert_eq!(update(&start(), json!({"inputs": {"load": 2}})), 200);
+    assert_eq!(mark(), "18\n");
 }
 
 #[test]
@@ -57,7 +81,7 @@ fn saved_backup_of_each_format_restores_whole() {
         let [folder_path, backup] = [folder.path(), &backup].map(|path| path.to_str().unwrap());
         let server = Process::start(&["--store", folder_path, "--restore", backup]);
         assert_has_contents(server.address, format, Saved::Backup);
-        assert_continues(server.address);
+        assert_continues(server.address, format);
     }
 }
 

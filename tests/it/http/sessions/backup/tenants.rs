@@ -10,7 +10,9 @@ use crate::support::http::backup::{command, create, list, run};
 use crate::support::http::client::{get, request};
 use crate::support::http::process::Process;
 use crate::support::http::reports::{agent, join, write_agent_list};
-use crate::support::http::saved_stores::{copy_folder, saved_file, saved_formats};
+use crate::support::http::saved_stores::{
+    FIRST_FORMAT_WITH_INPUTS, copy_folder, saved_file, saved_formats,
+};
 use crate::support::http::server::TestServer;
 use crate::support::http::systems::IDENTITY;
 use crate::support::http::whole_backup::{Tenants, assert_restored, populate};
@@ -143,10 +145,15 @@ fn saved_folder_of_each_format_is_backed_up_with_its_keys_and_feeds() {
         copy_folder(&saved_file(format, "folder"), Path::new(&store));
         let server = Process::start(&["--store", &store, "--max-session-duration", "200000h"]);
         tenants.run("backup", server.address, SUCCESS);
-        assert_eq!(
-            counts(tenants.path("backup"))[5..],
-            ["feed:default/prices 1", "keys:default 1"]
-        );
+
+        let mut expected = vec!["feed:default/prices 1", "keys:default 1"];
+        if format >= FIRST_FORMAT_WITH_INPUTS {
+            expected.insert(1, "feed:default/readings 1");
+        }
+        let mut items = counts(tenants.path("backup"));
+        let sessions = items.extract_if(.., |item| item.starts_with("default/")).count();
+        assert_eq!(items, expected);
+        assert_eq!(sessions, if format >= FIRST_FORMAT_WITH_INPUTS { 7 } else { 5 });
     }
 }
 
