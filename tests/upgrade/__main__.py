@@ -2,9 +2,12 @@
 
 If the old version supports a rolling upgrade, the nodes are replaced one at a time, and must serve requests
 throughout. Otherwise a new node must refuse to join them, and all are stopped first.
+
+Inputs must be refused while a node lacks them. After the upgrade, they must work and survive restarts.
 """
 
 import argparse
+import json
 import random
 import shutil
 import signal
@@ -16,13 +19,14 @@ from pathlib import Path
 from signal import SIGCONT, SIGKILL, SIGSTOP, SIGTERM
 
 from tests.deploy.conftest import eventually
-from tests.soak.clients import KINDS
-from tests.soak.cluster import Cluster
+from tests.soak.clients import IDENTITY, KINDS, SIZE, Client
+from tests.soak.cluster import Cluster, Process
 from tests.soak.load import repeating
 
-from .writers import FeedWriter, SessionWriter
+from .writers import INPUTS, FeedWriter, InputWriter, SessionWriter
 
 FIRST_ROLLING_FORMAT = 17
+FORMAT_OF_INPUTS = 18
 STEP_INTERVAL = 0.05
 STEPS_PER_PHASE = 10
 # For one request with its retries. A handover takes far less, but the machine may be busy.
@@ -44,6 +48,7 @@ class Upgrade:
 
     def run(self):
         is_rolling = self.store_format() >= FIRST_ROLLING_FORMAT
+        self.old_has_inputs = is_rolling and self.newest_format(self.cluster.nodes[0]) >= FORMAT_OF_INPUTS
         with repeating([writer.step for writer in self.writers], STEP_INTERVAL) as self.failed:
             self.await_progress(f"all nodes are old, with store format {self.store_format()}")
             if is_rolling:
@@ -54,12 +59,24 @@ class Upgrade:
                 self.replace_all_at_once()
             self.await_progress(f"all nodes are new, with store format {self.store_format()}")
 
+        self.writers.append(InputWriter(self.cluster.nodes, self.cluster.rng.random()))
+        with repeating([writer.step for writer in self.writers], STEP_INTERVAL) as self.failed:
+            self.await_progress(f"inputs are in use, with store format {self.store_format()}")
+            if is_rolling and not self.old_has_inputs:
+                self.check_old_node_is_refused()
+            self.restart_each_node()
+
         for writer in self.writers:
             writer.verify()
         self.report(is_rolling)
 
     def store_format(self):
-        return int(self.cluster.primary().redis("GET", "weir:format"))
+        primary = self.cluster.primary()
+        raised_by_features = primary.redis("HGET", "weir:{nodes}", "format").strip() or 0
+        return max(int(primary.redis("GET", "weir:format")), int(raised_by_features))
+
+    def newest_format(self, node: Process) -> int:
+        return json.loads(node.get("/api/v1/cluster"))["nodes"][0]["formats"]["newest"]
 
     def await_progress(self, state):
         """Waits until every client has written and verified more updates."""
@@ -87,8 +104,11 @@ class Upgrade:
         self.await_progress(f"{name} runs {executable}")
 
     def replace_one_at_a_time(self):
-        for node in self.cluster.nodes:
+        *first, last = self.cluster.nodes
+        for node in first:
             self.replace(node, self.new)
+            self.check_inputs_are_refused(node)
+        self.replace(last, self.new)
 
     def go_back_and_forward(self):
         """Takes one node back, makes it take over every session that the new version has written, and upgrades it."""
@@ -99,8 +119,46 @@ class Upgrade:
             other.stop(SIGTERM)
         self.await_progress(f"only {node.folder.name} runs")
         self.start(others, self.new)
+        self.check_inputs_are_refused(others[0])
 
         self.replace(node, self.new)
+
+    def check_inputs_are_refused(self, node: Process) -> None:
+        """Asks the new `node` for inputs while an old one runs. The writers notice if a request is applied."""
+        if self.old_has_inputs:
+            return
+        writer = next(writer for writer in self.writers if isinstance(writer, FeedWriter))
+        added = {"add_inputs": INPUTS, "inputs": {"load 0": 1000}}
+        requests = [
+            ("/sessions?live=true", {"matrix": IDENTITY, "vector": [0] * SIZE, "inputs": INPUTS}),
+            (f"/sessions{writer.path}/costs", added),
+            (f"/sessions{writer.path}/costs", {"type": "cost_report", "node_id": "north", "inputs": {"load 0": 1}}),
+            ("/swarm/costs", added | {"feed": writer.feed}),
+        ]
+
+        client = Client([node], seed=0)
+        for path, body in requests:
+            problem = client.call_api("POST", path, body, expected=(409,))
+            assert problem["type"].endswith("/upgrade-incomplete"), f"{path}: {problem}"
+        assert self.store_format() < FORMAT_OF_INPUTS, "a refused request has raised the store's format"
+        self.await_progress(f"{node.folder.name} refuses inputs")
+
+    def check_old_node_is_refused(self) -> None:
+        node = self.cluster.new_node("outdated", self.old)
+        node.start()
+        status = node.child.wait(120)
+
+        log = node.take_log()
+        assert status == 2 and f"format {FORMAT_OF_INPUTS}" in log, f"the old node exited with {status}: {log}"
+        self.await_progress("an old node is refused")
+
+    def restart_each_node(self) -> None:
+        """Kills each node in turn, so that every session fails over, and then hands them over once more."""
+        for stop_signal in (SIGKILL, SIGTERM):
+            for node in self.cluster.nodes:
+                node.stop(stop_signal)
+                self.await_progress(f"{node.folder.name} is down after {stop_signal.name}")
+                self.start([node], self.new)
 
     def check_new_node_is_refused(self):
         earlier_format = self.store_format()
