@@ -20,3 +20,13 @@ export function concatenate(parts) {
   }
   return bytes;
 }
+
+/**
+ * Compares lexicographically, for `sort`.
+ * @type {(left: Uint8Array, right: Uint8Array) => number}
+ */
+export function compareBytes(left, right) {
+  const position = left.findIndex((byte, k) => byte !== right[k]);
+  const isPrefix = position < 0 || position >= right.length;
+  return isPrefix ? left.length - right.length : left[position] - right[position];
+}

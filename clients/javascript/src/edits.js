@@ -1,5 +1,6 @@
 // The methods that edit a live system, and their updates in the form of the HTTP API, which both backends take.
 
+import { countTerms } from './named_inputs.js';
 import { toUpdate } from './network.js';
 
 const EDGE_FIELDS = ['name', 'from', 'to', 'weight', 'shift', 'offset', 'min', 'max'];
@@ -49,17 +50,30 @@ export class Editable {
     return this.#edit('removeEdge', call);
   }
 
+  setInputs(...call) {
+    return this.#edit('setInputs', call);
+  }
+
+  addInputs(...call) {
+    return this.#edit('addInputs', call);
+  }
+
+  removeInputs(...call) {
+    return this.#edit('removeInputs', call);
+  }
+
   async #edit(method, call) {
     await this.#apply(toUpdate(method, call));
   }
 }
 
-/** Returns the number of entries, nodes, edges and outputs that `edits` list. */
+/** Returns the number of entries, nodes, edges, inputs and outputs that `edits` list. */
 export function countEdits(edits) {
   let count = 0;
   for (const edit of edits) {
     const items = edit.change ? edit.values : Object.values(edit)[0];
     count += items.length;
+    for (const input of edit.add_inputs ?? []) count += countTerms(input);
   }
   return count;
 }
@@ -72,11 +86,14 @@ export function encodeEdits(edits) {
     if (edit.change) {
       appendEntries(update, edit);
     } else {
-      for (const [field, items] of Object.entries(edit)) append(update, field, items);
+      const { timestamp, ...lists } = edit;
+      for (const [field, items] of Object.entries(lists)) append(update, field, items);
+      if (timestamp !== undefined) update.timestamp = timestamp;
     }
   }
 
   if (update.add_edges) update.add_edges = encodeEdges(update.add_edges);
+  if (update.inputs) update.inputs = Object.fromEntries(update.inputs);
   return update;
 }
 

@@ -88,6 +88,8 @@ export interface Solution {
   accuracyWarning?: string;
   /** If this is not empty, `x` is one of many solutions. */
   undetermined: Undetermined[];
+  /** The number of inputs that are stale or lack a quorum. `x` rests on their last values. */
+  doubtfulInputs: number;
 }
 
 export interface SolveResult extends Solution {
@@ -116,6 +118,8 @@ export interface State {
   relativeResidual: number;
   errorBound: number;
   errorBoundKind: BoundKind;
+  /** The number of inputs that are stale or lack a quorum. */
+  doubtfulInputs: number;
   /** The strategy that applied the latest updates, and the time it took. */
   strategy?: { name: string; elapsedMs: number };
   /** Why this version has no solution. A later update can make the system solvable again. */
@@ -160,9 +164,46 @@ export interface Output extends Limits {
   offset?: number;
 }
 
+/**
+ * A named number on which the system depends. An entry of `b` or `A` is its own value, plus `coefficient · value` for
+ * each input that lists it. The weight of an edge is its own weight, times the value of each input that lists it.
+ */
+export interface Input {
+  name: string;
+  /** Without it, an existing input keeps its value. A new one is then 1 if it has `matrix` or `edges`, and otherwise 0. */
+  value?: number;
+  /** The coefficient for each entry of `b`, by its label or, in a system without labels, its index. */
+  b?: Readonly<Record<Id, number>>;
+  /** The coefficients for entries of `A`, in a system without edges. */
+  matrix?: { rows: Ids; cols: Ids; values: Numbers };
+  edges?: readonly EdgeId[];
+  /** On a server, how many active agents must report the input before it follows them. */
+  minReporters?: number;
+}
+
+export interface InputValue {
+  /** An entry of `b` that agents report is listed too, as `b[LABEL]` or `b[INDEX]`. */
+  name: string;
+  value: number;
+  /** When the value was measured or, without a time, when it arrived. A value from a definition has none. */
+  time?: Date;
+  /** `stale` if its agents are silent, and `no_quorum` if too few confirm it. In WebAssembly, it is always `good`. */
+  state: 'good' | 'stale' | 'no_quorum';
+  /** The agents that have a value for the input. */
+  reporters: { agent: string; value: number; silent: boolean }[];
+  /** On a server, the quorum, if the input or its session sets one. */
+  minReporters?: number;
+}
+
+export interface Inputs {
+  version: number;
+  inputs: InputValue[];
+}
+
 export interface Annotations {
   /** A distinct name for each unknown, which can stand for its index in updates and queries. */
   labels?: readonly string[];
+  inputs?: readonly Input[];
   outputs?: readonly Output[];
 }
 
@@ -205,6 +246,8 @@ export interface OutputValue {
 
 export interface Outputs {
   version: number;
+  /** The number of inputs that are stale or lack a quorum. */
+  doubtfulInputs: number;
   outputs: OutputValue[];
 }
 
@@ -223,6 +266,9 @@ export interface Case {
   setLimits?: Parameters<Live['setLimits']>[];
   add?: Parameters<Live['add']>[];
   set?: Parameters<Live['set']>[];
+  removeInputs?: Parameters<Live['removeInputs']>[];
+  addInputs?: Parameters<Live['addInputs']>[];
+  setInputs?: [values: Readonly<Record<string, number>>][];
 }
 
 export interface WhatIfOptions extends Abortable {
@@ -250,6 +296,8 @@ export interface CaseResult {
   baseViolations: number;
   /** The number of limits that no case can check, because an island exists without any case. */
   baseUndetermined: number;
+  /** The number of inputs that are stale or lack a quorum. */
+  doubtfulInputs: number;
   values: OutputValue[];
   /** The number of violations that are new or worse. `null` if the case failed, or the report is not `limits`. */
   violations: number | null;
@@ -265,6 +313,8 @@ export interface CaseResult {
 /** The derivatives of an output that are largest in magnitude. */
 export interface Sensitivities {
   version: number;
+  /** The number of inputs that are stale or lack a quorum. */
+  doubtfulInputs: number;
   output: OutputValue;
   /** With respect to entries of `b`. */
   b: { unknown: Id; derivative: number }[];
@@ -272,6 +322,8 @@ export interface Sensitivities {
   edges: { edge: string; derivative: number }[];
   /** With respect to entries of `A`, if the system has no edges. */
   entries: { row: Id; col: Id; derivative: number }[];
+  /** With respect to the values of inputs. Those that act on an island are omitted. */
+  inputs: { input: string; derivative: number }[];
 }
 
 /**
@@ -286,7 +338,7 @@ export interface Live {
   readonly size: number;
   /** Adds to entries of `b` or `A`. A single value applies to every entry. */
   add(index: Index, value: number | Numbers): Promise<void>;
-  /** Sets entries of `b` or `A`. A single value applies to every entry. */
+  /** Sets the own values of entries of `b` or `A`, to which inputs add. A single value applies to every entry. */
   set(index: Index, value: number | Numbers): Promise<void>;
   /** Changes the weight, the shift or the offset of edges. */
   setEdge(edges: EdgeId | ArrayLike<EdgeId>, change: EdgeChange): Promise<void>;
@@ -309,8 +361,17 @@ export interface Live {
   /** Removes edges. To switch one off and on, setting its weight is cheaper. */
   removeEdge(edges: EdgeId | ArrayLike<EdgeId>): Promise<void>;
   /**
+   * Sets inputs by name. `time` is when the values were measured, at most five minutes ahead. A value is then skipped if
+   * its input has a newer one, from any client. An input for which agents have values cannot be set or removed.
+   */
+  setInputs(values: Readonly<Record<string, number>>, options?: { time?: Date | number }): Promise<void>;
+  /** Adds inputs, or redefines existing ones. A node or edge that an input uses cannot be removed. */
+  addInputs(inputs: Input | readonly Input[]): Promise<void>;
+  /** Removes inputs, with their effect on the system. */
+  removeInputs(names: string | readonly string[]): Promise<void>;
+  /**
    * Replaces the system with one of any size and sparsity pattern.
-   * @throws {InvalidSystem} if it had labels, edges or outputs when it was opened.
+   * @throws {InvalidSystem} if it had labels, edges, inputs or outputs when it was opened, or this object has added or set inputs.
    */
   replace(A: Matrix, b: Numbers): Promise<void>;
   /**
@@ -319,10 +380,15 @@ export interface Live {
    * @throws {SolveError} if the current system has none.
    */
   read(options?: Abortable): Promise<Solution>;
-  /** Returns copies of the current `A` and `b`. For a system that is defined by edges, call `readNetwork`. */
+  /** Returns copies of the own values of `A` and `b`, without the inputs. For a system that is defined by edges, call `readNetwork`. */
   readSystem(options?: Abortable): Promise<{ A: CsrMatrix; b: Float64Array }>;
-  /** Returns the current labels, edges, `b`, ground and outputs, as far as the system has them. Unknowns are indices. */
+  /**
+   * Returns the current labels, edges, `b`, ground, inputs and outputs, as far as the system has them. Weights and `b`
+   * are the own values. Unknowns are indices, except that inputs use labels.
+   */
   readNetwork(options?: Abortable): Promise<Partial<Network>>;
+  /** Returns the named inputs, or all. With `state`, returns only those that are not `good`. */
+  inputs(options?: Abortable & { names?: readonly string[]; state?: 'doubtful' }): Promise<Inputs>;
   /**
    * Returns the named outputs, or all: first the edges. They include all earlier updates of this object. In a network
    * of edges, those that depend on an unbalanced island are `undetermined`.
@@ -445,10 +511,12 @@ export interface Server {
 export interface SessionOptions {
   /** Makes the session persistent, and lets other clients open it. */
   name?: string;
-  /** How the values that agents report for an entry of `b` are combined. The default is `median`. */
+  /** How the values that agents report for an input or an entry of `b` are combined. The default is `median`. */
   aggregation?: 'weighted_average' | 'sum' | 'median' | 'trimmed_mean' | 'last';
   /** The time of silence after which an agent expires and its values are withdrawn. By default, none expires. */
   agentTimeToLiveMs?: number;
+  /** How many active agents must report an input or an entry of `b` before it follows them, unless it has its own. */
+  minReporters?: number;
   /** Whether the server's validators certify the solutions; see `certificate`. */
   certified?: boolean;
   /** Initial number of iterations or states between automatic verifications. By default, those take 2% of the work. */
@@ -499,6 +567,8 @@ export interface RemoteLive extends Live {
    * agents. A report that is lost in a failover is not replayed, so report periodically.
    */
   report(agent: string, index: Id | Ids, value: number | Numbers, options?: ReportOptions): Promise<void>;
+  /** Like `report`, for inputs by name. */
+  reportInputs(agent: string, values: Readonly<Record<string, number>>, options?: ReportOptions): Promise<void>;
   /** Removes all values of an agent, which thereby leaves. An entry that no agent reports keeps its value. */
   withdraw(agent: string, options?: Pick<ReportOptions, 'sign'>): Promise<void>;
   /** Lists the active and the departed agents, ordered by name. */
@@ -530,9 +600,9 @@ export interface CertifiedSolution {
 
 /** What {@link verifyCertificate} requires of a certificate. It needs either `A` and `b`, or `anySystem`. */
 export interface CertificateRequirements {
-  /** Your own copy of the matrix, with all updates up to the certified version. It must match bit for bit. */
+  /** Your own copy of the matrix, with all updates and inputs up to the certified version. It must match bit for bit. */
   A?: Matrix;
-  /** Your own copy of the right-hand side. */
+  /** Your own copy of the right-hand side, including what inputs add. */
   b?: Numbers;
   /** Waives the comparison of the system. `x` may then solve a system other than yours. */
   anySystem?: boolean;

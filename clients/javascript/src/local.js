@@ -3,7 +3,9 @@
 import { Editable, encodeCase, encodeEdits } from './edits.js';
 import { InvalidSystem, SolveError, closedError } from './errors.js';
 import { checkIndices, describe, invalid, toFollowed, toOptions, toSystem } from './input.js';
+import { InputTimes } from './input_times.js';
 import { latest } from './latest.js';
+import { countTerms, decodeInputs } from './named_inputs.js';
 import {
   Labels,
   awaitable,
@@ -17,6 +19,7 @@ import {
   recordAlerts,
   takeNetwork,
   toEdgeSystem,
+  toInputQuery,
   toOutputQuery,
   toSensitivityQuery,
   toWatch,
@@ -39,6 +42,8 @@ const ROW_BYTES = 128;
 
 /** An edge has up to four entries of `A`, and its own data take as much as eight more. */
 const ENTRIES_PER_EDGE = 12;
+/** An input, and each entry or edge that depends on it, takes as much memory as this many entries. */
+const ENTRIES_PER_INPUT_TERM = 8;
 
 let lastYield = 0;
 
@@ -86,7 +91,9 @@ function toLocalSystem(A, b) {
 function sendSystem(module, request, system, x0) {
   const { size, layout, first, second, values, b, network } = system;
   const entries = layout ? values.length : ENTRIES_PER_EDGE * network.edges.length;
-  const bytes = neededBytes(entries, size);
+  const inputs = network?.inputs ?? [];
+  const inputTerms = inputs.reduce((sum, input) => sum + 1 + countTerms(input), 0);
+  const bytes = neededBytes(entries + ENTRIES_PER_INPUT_TERM * inputTerms, size);
   const freeBytes = MEMORY_BYTES - module.call({ type: 'usage' }).bytes;
   checkMemory(bytes, freeBytes);
 
@@ -97,6 +104,7 @@ function sendSystem(module, request, system, x0) {
     size,
     layout,
     network: network && encodeNetwork(network, b),
+    inputs,
     // A live system can hold two factors for a moment.
     free_bytes: Math.max(1, Math.floor((freeBytes - bytes) / 2)),
   };
@@ -159,6 +167,7 @@ class LocalLive extends Editable {
   /** @type {number} */
   #size;
   #labels = new Labels();
+  #inputTimes = new InputTimes();
   #hasEdges;
   #hasNetwork;
   #isClosed = false;
@@ -171,11 +180,11 @@ class LocalLive extends Editable {
   constructor(system, { options, x0 }, isLive) {
     super(edits => this.#applyEdits(edits));
 
-    const { labels, edges, outputs } = system.network ?? {};
+    const { labels, edges, inputs, outputs } = system.network ?? {};
     this.#size = system.size;
     if (labels) this.#labels.update(system.size, labels.entries());
     this.#hasEdges = !system.layout;
-    this.#hasNetwork = Boolean(labels || edges || outputs?.length);
+    this.#hasNetwork = Boolean(labels || edges || inputs || outputs?.length);
 
     this.#opened = instance().then(module => {
       const { id } = sendSystem(module, { type: 'open', options, is_live: isLive }, system, x0);
@@ -208,9 +217,9 @@ class LocalLive extends Editable {
   }
 
   async replace(A, b) {
-    if (this.#hasNetwork) throw networkReplacementError();
     const system = toLocalSystem(A, b);
     await this.#inOrder(({ module, id }) => {
+      if (this.#hasNetwork) throw networkReplacementError();
       sendSystem(module, { type: 'replace', id }, system);
       this.#size = system.size;
       this.#notify();
@@ -236,6 +245,18 @@ class LocalLive extends Editable {
   async readNetwork({ signal } = {}) {
     const { edges, outputs, ...network } = await this.#query({ type: 'network' }, signal);
     return decodeNetwork({ ...network, edges: edges?.map(flattenLimits), outputs: outputs.map(decodeOutput) });
+  }
+
+  async inputs(options) {
+    const { names, state, signal } = toInputQuery(options);
+    const reading = this.#inOrder(opened => {
+      const { system_version, inputs } = this.#call(opened, { type: 'inputs', names });
+      // Without agents, no input is doubtful.
+      const selected = state === 'doubtful' ? [] : inputs;
+      const timed = selected.map(input => ({ ...input, time: this.#inputTimes.timeOf(input.name) }));
+      return decodeInputs({ system_version, inputs: timed });
+    });
+    return abortable(reading, signal);
   }
 
   async outputs(options) {
@@ -384,12 +405,22 @@ class LocalLive extends Editable {
         const arrays = cols ? [values, rows, cols] : [values, rows];
         this.#call(opened, { type: 'update', change }, arrays);
       } else {
-        const { size, labels } = this.#call(opened, { type: 'edit', update: encodeEdits(edits) });
-        this.#size = size;
-        if (labels.length) this.#labels.update(size, labels);
+        this.#applyAsJson(opened, edits);
       }
       this.#notify();
     });
+  }
+
+  #applyAsJson(opened, given) {
+    const now = Date.now();
+    const edits = given.map(edit => this.#inputTimes.withoutLateValues(edit, now));
+    const { timestamp, ...update } = encodeEdits(edits);
+    const { size, labels } = this.#call(opened, { type: 'edit', update });
+
+    this.#size = size;
+    if (labels.length) this.#labels.update(size, labels);
+    for (const edit of edits) this.#inputTimes.record(edit, now);
+    if (update.add_inputs?.length) this.#hasNetwork = true;
   }
 
   /** Runs the solver until the system is settled, or returns the error that has stopped it. */
@@ -411,6 +442,7 @@ class LocalLive extends Editable {
       x: arrays[0],
       ...this.#labels.field(),
       errorBound: errorBound ?? Infinity,
+      doubtfulInputs: 0,
       ...rest,
       ...(accuracyWarning && { accuracyWarning }),
     };
@@ -464,6 +496,7 @@ class LocalLive extends Editable {
       ...this.#labels.field(positions),
       ...rest,
       errorBound: errorBound ?? Infinity,
+      doubtfulInputs: 0,
       ...(strategy && { strategy }),
       ...(error && { error: toError(error) }),
     };

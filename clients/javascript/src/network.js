@@ -2,7 +2,21 @@
 
 import { InvalidOption, InvalidSystem } from './errors.js';
 import { describe, floats, invalid, isId, isList, isName, listed, toEdits } from './input.js';
-import { ANY, ARRAY, COUNT, ID, NAME, NUMBER, checked, checkedValue, listOf, optional, rule } from './rules.js';
+import { decodeInput, toInputNames, toInputValues, toInputs } from './named_inputs.js';
+import {
+  ANY,
+  ARRAY,
+  COUNT,
+  ID,
+  NAME,
+  NUMBER,
+  checked,
+  checkedValue,
+  listOf,
+  optional,
+  rule,
+  toEdgeIds,
+} from './rules.js';
 
 /** @import * as api from './index.js' */
 
@@ -13,6 +27,7 @@ const LABEL = rule('a string of at most 256 bytes', label => label === '' || isN
 const END = rule('an index, a label, or null for the ground', end => end === null || isId(end));
 const SELECTION = rule('"all", or an array of indices and names', given => given === 'all' || IDS.isValid(given));
 const DEAD_BAND = rule('a non-negative number', value => Number.isFinite(value) && value >= 0);
+const DOUBTFUL = rule('"doubtful"', state => state === 'doubtful');
 const SIGNAL = rule('an AbortSignal', signal => Boolean(signal.throwIfAborted));
 
 const LIMITS = { min: optional(NUMBER), max: optional(NUMBER), limit: optional(NUMBER) };
@@ -26,7 +41,7 @@ const EDGE = {
   ...LIMITS,
 };
 const OUTPUT = { name: NAME, indices: IDS, values: NUMBERS, offset: optional(NUMBER), ...LIMITS };
-const ANNOTATIONS = { labels: optional(listOf(LABEL)), outputs: optional(ARRAY) };
+const ANNOTATIONS = { labels: optional(listOf(LABEL)), inputs: optional(ARRAY), outputs: optional(ARRAY) };
 const NETWORK = { edges: ARRAY, b: ANY, ground: ANY, ...ANNOTATIONS };
 const REPORT = { outputs: optional(SELECTION), entries: optional(IDS), largestMoves: optional(COUNT) };
 
@@ -82,22 +97,24 @@ function toOutput(output, k) {
 
 /** Returns the `network` that the options of `live` describe, if any, and the remaining `options`. */
 export function takeNetwork(given) {
-  if (given?.labels === undefined && given?.outputs === undefined) return { options: given };
-  const { labels, outputs, ...options } = given;
-  checked({ labels, outputs }, ANNOTATIONS, 'options', 'invalid-system');
-  return {
-    network: { labels: labels ? [...labels] : undefined, outputs: Array.from(outputs ?? [], toOutput) },
-    options,
+  if (Object.keys(ANNOTATIONS).every(field => given?.[field] === undefined)) return { options: given };
+  const { labels, inputs, outputs, ...options } = given;
+  checked({ labels, inputs, outputs }, ANNOTATIONS, 'options', 'invalid-system');
+  const network = {
+    labels: labels ? [...labels] : undefined,
+    inputs: inputs?.length ? toInputs(inputs, 'invalid-system') : undefined,
+    outputs: Array.from(outputs ?? [], toOutput),
   };
+  return { network, options };
 }
 
 /** Returns `{ size, b, network }` for the argument of `network`. */
 export function toEdgeSystem(definition) {
   const code = 'invalid-system';
-  const { edges, ground, labels, outputs } = checked(definition, NETWORK, 'network', code);
+  const { edges, ground, labels, inputs, outputs } = checked(definition, NETWORK, 'network', code);
   const b = floats(definition.b, 'b', code);
   const network = {
-    ...takeNetwork({ labels, outputs: outputs ?? [] }).network,
+    ...takeNetwork({ labels, inputs, outputs: outputs ?? [] }).network,
     edges: Array.from(edges, (edge, k) => toEdge(edge, k, code, () => String(k))),
     ground: Array.from(listed(ground ?? []), toGround),
   };
@@ -106,15 +123,6 @@ export function toEdgeSystem(definition) {
 
 function toNodes(given, nodeRule) {
   return Array.from(listed(given), (node, k) => checkedValue(node, nodeRule, `nodes[${k}]`, 'invalid-costs'));
-}
-
-/** Returns the IDs of edges or outputs. `path` names the argument in errors. */
-function toEdgeIds(given, path = 'edges') {
-  return Array.from(listed(given), (edge, k) => {
-    if (typeof edge !== 'object') return checkedValue(edge, ID, `${path}[${k}]`, 'invalid-costs');
-    const { from, to } = checked(edge, { from: NAME, to: NAME }, `${path}[${k}]`, 'invalid-costs');
-    return [from, to];
-  });
 }
 
 function toNewEdges(given) {
@@ -155,7 +163,8 @@ function toGroundedNodeEdits(labels, potential = 0) {
 
 /**
  * Converts the arguments of each method that updates a system to a list of edits. An edit is a result of `toEdits`, or
- * has one list, which is named as in the HTTP API. A what-if case applies the methods in this order.
+ * has one list, which is named as in the HTTP API. That of `inputs` has pairs, and can be followed by a `timestamp`. A
+ * what-if case applies the methods in this order.
  */
 const EDITS = {
   removeEdge: edges => [{ remove_edges: toEdgeIds(edges) }],
@@ -167,11 +176,14 @@ const EDITS = {
   setLimits: (outputs, limits) => [{ limits: toLimitUpdates(outputs, limits) }],
   add: (...call) => [toEdits('add', ...call)],
   set: (...call) => [toEdits('set', ...call)],
+  removeInputs: names => [{ remove_inputs: toInputNames(names) }],
+  addInputs: inputs => [{ add_inputs: toInputs(inputs, 'invalid-costs') }],
+  setInputs: (values, options) => [toInputValues(values, options)],
 };
 
 /** Returns the edits of a call. `removeEdge('a', 'b')` must not remove the edge `a`. */
 export function toUpdate(method, call) {
-  if (['removeEdge', 'removeNode', 'addEdge'].includes(method) && call.length > 1) {
+  if (['removeEdge', 'removeNode', 'addEdge', 'removeInputs', 'addInputs'].includes(method) && call.length > 1) {
     throw invalid('invalid-costs', method, 'one item or an array', `${call.length} arguments`);
   }
   return EDITS[method](...call);
@@ -191,6 +203,8 @@ function toCase(given, k) {
   for (const method of Object.keys(EDITS)) {
     for (const call of given[method] ?? []) edits.push(...toUpdate(method, call));
   }
+  if (edits.some(edit => edit.timestamp !== undefined))
+    throw invalid('invalid-request', `cases[${k}].setInputs`, 'only values', 'a time');
   return { name: name ?? undefined, edits };
 }
 
@@ -230,6 +244,11 @@ export function toOutputQuery(given) {
   return { names: names ? [...names] : undefined, signal };
 }
 
+export function toInputQuery(given) {
+  const { names, state, signal } = checkedOptions(given, { names: optional(NAMES), state: optional(DOUBTFUL) });
+  return { names: names ? [...names] : undefined, state: state ?? undefined, signal };
+}
+
 export function toWatch(given) {
   const { names, deadBand, signal } = checkedOptions(given, { names: optional(NAMES), deadBand: optional(DEAD_BAND) });
   if (names && deadBand != null) throw invalid('invalid-request', 'options', 'either names or deadBand', 'both');
@@ -246,7 +265,7 @@ export const hasEdgesError = () =>
   new InvalidOption('invalid-request', 'this system is defined by edges', { hint: 'call `readNetwork`' });
 
 export const networkReplacementError = () =>
-  new InvalidSystem('invalid-system', 'a system with labels, edges or outputs cannot be replaced as a whole', {
+  new InvalidSystem('invalid-system', 'a system with labels, edges, inputs or outputs cannot be replaced as a whole', {
     hint: 'open a new system',
   });
 
@@ -264,8 +283,9 @@ export const decodeValue = ({ name, value, error_bound, error_bound_kind, state,
 });
 
 /** @returns {api.Outputs} */
-export const decodeOutputs = ({ system_version, outputs }) => ({
+export const decodeOutputs = ({ system_version, doubtful_inputs = 0, outputs }) => ({
   version: system_version,
+  doubtfulInputs: doubtful_inputs,
   outputs: outputs.map(decodeValue),
 });
 
@@ -290,6 +310,7 @@ export function decodeCase(line, started, report, error) {
     version: started.system_version,
     baseViolations: started.base_violations,
     baseUndetermined: started.base_undetermined,
+    doubtfulInputs: started.doubtful_inputs ?? 0,
     values: values.map(decodeValue),
     islands,
     islandCount: island_count,
@@ -300,25 +321,31 @@ export function decodeCase(line, started, report, error) {
 }
 
 /** @returns {api.Sensitivities} */
-export const decodeSensitivities = ({ system_version, output, b = [], edges = [], entries = [] }) => ({
-  version: system_version,
-  output: decodeValue(output),
-  b,
-  edges,
-  entries,
-});
+export function decodeSensitivities(response) {
+  const {
+    system_version: version,
+    doubtful_inputs = 0,
+    output,
+    b = [],
+    edges = [],
+    entries = [],
+    inputs = [],
+  } = response;
+  return { version, doubtfulInputs: doubtful_inputs, output: decodeValue(output), b, edges, entries, inputs };
+}
 
 function decodeEdge({ from, to, shift, offset, ...rest }) {
   return { ...compact(rest), from, to, shift: shift ?? 0, offset: offset ?? 0 };
 }
 
 /** Takes a network whose edges are objects. */
-export function decodeNetwork({ labels, edges, b, ground = [], outputs = [] }) {
+export function decodeNetwork({ labels, edges, b, ground = [], inputs = [], outputs = [] }) {
   return compact({
     labels,
     edges: edges?.map(decodeEdge),
     b: edges && Float64Array.from(b),
     ground: edges && ground,
+    inputs: inputs.map(decodeInput),
     outputs: outputs.map(({ offset, ...rest }) => ({ ...compact(rest), offset: offset ?? 0 })),
   });
 }

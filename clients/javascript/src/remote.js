@@ -16,6 +16,7 @@ const SESSION_OPTIONS = [
   'name',
   'aggregation',
   'agent_time_to_live_ms',
+  'min_reporters',
   'certified',
   'verification_interval',
 ];

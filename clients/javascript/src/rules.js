@@ -1,6 +1,6 @@
 // Rules for the fields of the objects that the caller passes.
 
-import { describe, invalid, isId, isIndex, isName, typeName } from './input.js';
+import { describe, invalid, isId, isIndex, isName, listed, typeName } from './input.js';
 
 /** @typedef {{ isValid: (value: any) => boolean, expected: string }} Rule */
 
@@ -62,4 +62,13 @@ export function checked(object, fields, path, code) {
     checkedValue(object[name], fieldRule, `${path}.${name}`, code);
   }
   return object;
+}
+
+/** Returns the IDs of edges or outputs. `path` names the argument in errors. */
+export function toEdgeIds(given, path = 'edges', code = 'invalid-costs') {
+  return Array.from(listed(given), (edge, k) => {
+    if (typeof edge !== 'object') return checkedValue(edge, ID, `${path}[${k}]`, code);
+    const { from, to } = checked(edge, { from: NAME, to: NAME }, `${path}[${k}]`, code);
+    return [from, to];
+  });
 }

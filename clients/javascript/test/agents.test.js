@@ -94,6 +94,70 @@ test('the server verifies signed reports and withdrawals', async () => {
   assert.equal((await system.agents())[0].state, 'left');
 });
 
+test('results count an input as doubtful until its quorum has reported', async () => {
+  const inputs = [{ name: 'load', value: 1, b: { 0: 2 }, minReporters: 3 }];
+  const outputs = [{ name: 'first', indices: [0], values: [1], limit: 1 }];
+  const system = await server.live(IDENTITY, [1, 2], { inputs, outputs });
+  await system.reportInputs('faulty', { load: 100 });
+  await system.reportInputs('north', { load: 4 });
+  await assertCosts(system, [3, 2]);
+
+  const streams = [system.states(), system.watch({ names: ['first'] }), system.watch()];
+  const firsts = await Promise.all(streams.map(async stream => (await stream.next()).value));
+  const queries = [await system.sensitivities('first'), ...(await system.whatIf([{ add: [[1, 1]] }]))];
+  const results = [await system.read(), await system.outputs(), ...firsts, ...queries];
+  assert.deepEqual(
+    results.map(({ doubtfulInputs }) => doubtfulInputs),
+    Array(7).fill(1),
+  );
+
+  const reporters = [
+    { agent: 'faulty', value: 100, silent: false },
+    { agent: 'north', value: 4, silent: false },
+  ];
+  const doubtful = await system.inputs({ state: 'doubtful' });
+  assert.deepEqual(doubtful.inputs, [{ name: 'load', value: 1, state: 'no_quorum', reporters, minReporters: 3 }]);
+  await assert.rejects(system.setInputs({ load: 0 }), { code: 'reported-costs' });
+
+  await system.reportInputs('south', { load: 3 });
+  await assertCosts(system, [9, 2]);
+  const { version, doubtfulInputs } = await system.read();
+  assert.equal(doubtfulInputs, 0);
+  for (const stream of streams.slice(0, 2)) {
+    let latest;
+    do latest = (await stream.next()).value;
+    while (latest.version < version);
+    assert.equal(latest.doubtfulInputs, 0);
+  }
+  await system.close();
+});
+
+test("the session's quorum applies to entries of b, which are listed as inputs", async () => {
+  const system = await server.live(IDENTITY, [1, 2], { minReporters: 2 });
+  await system.report('north', 1, 7);
+  await assertCosts(system, [1, 2]);
+
+  const [{ name, value, state, minReporters }] = (await system.inputs()).inputs;
+  assert.deepEqual([name, value, state, minReporters], ['b[1]', 2, 'no_quorum', 2]);
+  await system.close();
+});
+
+test('the server verifies signed reports of inputs', async () => {
+  // The order of their bytes differs from that of the object's keys, and from that of UTF-16.
+  const names = ['\u{1F50C}', '\uFF21', 'ab', 'a', '9', '10'];
+  const inputs = names.map((name, k) => ({ name, b: { 0: 10 ** k } }));
+  const system = await server.live(IDENTITY, [0, 2], { inputs });
+  const { publicKey, sign } = newAgent();
+  await system.join('plug', { publicKey });
+
+  const values = Object.fromEntries(names.map((name, k) => [name, [1, 2, 3, 4, -0, -0][k]]));
+  await system.reportInputs('plug', values, { sign, timeToLiveMs: 600_000 });
+  await system.reportInputs('plug', {}, { sign });
+  await assert.rejects(system.reportInputs('plug', { a: 9 }, { sign: newAgent().sign }), { code: 'invalid-signature' });
+  await assertCosts(system, [4321, 2]);
+  await system.close();
+});
+
 test('an invalid report is rejected, and joins no agent', async () => {
   const system = await server.live(IDENTITY, [1, 2]);
 

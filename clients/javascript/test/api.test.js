@@ -30,6 +30,11 @@ const GRID = {
   outputs: [{ name: 'spread', indices: ['north', 'south'], values: [1, -1] }],
 };
 
+const INPUTS = [
+  { name: 'load', b: { north: -1 }, minReporters: 2 },
+  { name: 'CB 1, north', edges: ['L1'] },
+];
+
 const valuesOf = outputs => outputs.map(({ value }) => value ?? NaN);
 const statesOf = outputs => Object.fromEntries(outputs.map(({ name, state }) => [name, state]));
 
@@ -70,6 +75,159 @@ for (const [name, backend] of [
       const grid = await backend.network(GRID);
       await run(grid).finally(() => grid.close());
     });
+
+  /** Defines a test that gets `GRID` with a load of 0 in the north, and a closed breaker on `L1`. */
+  const testInputs = (title, run) =>
+    test(`${name}: ${title}`, async () => {
+      const grid = await backend.network({ ...GRID, inputs: INPUTS });
+      await run(grid).finally(() => grid.close());
+    });
+
+  const flowsOf = async grid => valuesOf((await grid.outputs({ names: ['L1', 'L2, old', 'G'] })).outputs);
+  const inputValues = async (system, options) =>
+    (await system.inputs(options)).inputs.map(({ name, value }) => [name, value]);
+
+  testInputs('inputs add to b and scale edges, and setting one again changes nothing', async grid => {
+    assertClose(await flowsOf(grid), [2, 1, 4]);
+    await Promise.all([grid.setInputs({ load: 1.5 }), grid.setInputs({ load: 1.5 })]);
+    assertClose(await flowsOf(grid), [1, 0.5, 2.5]);
+
+    await grid.setInputs({ 'CB 1, north': 0, load: 2 });
+    assertClose(await flowsOf(grid), [0, 1, 2]);
+    assert.deepEqual(await inputValues(grid, { names: ['load', 'CB 1, north'] }), [
+      ['load', 2],
+      ['CB 1, north', 0],
+    ]);
+    assert.deepEqual(await inputValues(grid, { state: 'doubtful' }), []);
+    assert.deepEqual([(await grid.read()).doubtfulInputs, (await grid.outputs()).doubtfulInputs], [0, 0]);
+  });
+
+  testInputs('other edits change the own values, from which a copy of the network is built', async grid => {
+    grid.setInputs({ 'CB 1, north': 0, load: 2 });
+    grid.set('north', 8);
+    grid.setEdge('L1', { weight: 5 });
+    assertClose(await flowsOf(grid), [0, 6, 7]);
+
+    const definition = await grid.readNetwork();
+    assert.deepEqual([definition.b[0], definition.edges[0].weight], [8, 5]);
+    assert.deepEqual(definition.inputs, [
+      { name: 'CB 1, north', value: 0, edges: ['L1'] },
+      { name: 'load', value: 2, b: { north: -1 }, minReporters: 2 },
+    ]);
+
+    const copy = await backend.network(definition);
+    await copy.setInputs({ 'CB 1, north': 1 });
+    assertClose(await flowsOf(copy), [5, 1, 7]);
+    await copy.close();
+  });
+
+  testInputs('a late value is skipped, but not the other values of its update', async grid => {
+    grid.setInputs({ 'CB 1, north': 0 }, { time: new Date(2000) });
+    grid.setInputs({ 'CB 1, north': 1, load: 2 }, { time: 1000 });
+    grid.setInputs({ load: 9 }, { time: 999 });
+    assertClose(await flowsOf(grid), [0, 1, 2]);
+    assert.deepEqual((await grid.inputs({ names: ['CB 1, north'] })).inputs, [
+      { name: 'CB 1, north', value: 0, time: new Date(2000), state: 'good', reporters: [] },
+    ]);
+
+    await rejects(grid.setInputs({ load: 1 }, { time: Date.now() + 3_600_000 }), weir.InvalidOption, 'invalid-request');
+    await rejects(grid.setInputs({ load: 1, lod: 1 }, { time: 9000 }), weir.InvalidSystem, 'unknown-name');
+    await grid.setInputs({ load: 1 }, { time: 1001 });
+    assertClose(await flowsOf(grid), [0, 2, 3]);
+
+    grid.removeInputs('load');
+    grid.addInputs(INPUTS[0]);
+    grid.setInputs({ load: 2.5 }, { time: 1 });
+    assertClose(await flowsOf(grid), [0, 0.5, 1.5]);
+  });
+
+  testInputs('a value from a correct clock replaces one from a fast clock', async grid => {
+    await grid.setInputs({ load: 1 }, { time: Date.now() + 240_000 });
+    await grid.setInputs({ load: 2 }, { time: Date.now() + 120_000 });
+    assertClose(await flowsOf(grid), [4 / 3, 2 / 3, 3]);
+
+    // A value that takes two seconds to arrive no longer counts as from a correct clock.
+    for (let attempt = 0; attempt < 10; attempt++) await grid.setInputs({ load: 3 }, { time: Date.now() });
+    assertClose(await flowsOf(grid), [0, 0, 1]);
+  });
+
+  testInputs('cases and sensitivities take inputs', async grid => {
+    const cases = [
+      { setInputs: [[{ 'CB 1, north': 0 }], [{ load: 1 }]] },
+      { addInputs: [[{ name: 'solar', b: { spur: 2 } }]], setInputs: [[{ solar: 3 }]] },
+      { removeInputs: [['CB 1, north']], removeEdge: [['L1']] },
+      { setInputs: [[{ unknown: 1 }]] },
+    ];
+    const results = await grid.whatIf(cases, { report: { outputs: ['L2, old', 'G'] } });
+    assertClose(valuesOf(results.flatMap(({ values }) => values)), [2, 3, 1, 10, 3, 4]);
+    assert.equal(results[3].error.code, 'unknown-name');
+    assertClose(await flowsOf(grid), [2, 1, 4]);
+
+    // With the breaker at t, L2 carries (3 − load) / (1 + 2t).
+    const { inputs } = await grid.sensitivities('L2, old');
+    assert.deepEqual(
+      inputs.map(({ input }) => input),
+      ['CB 1, north', 'load'],
+    );
+    assertClose(
+      inputs.map(({ derivative }) => derivative),
+      [-2 / 3, -1 / 3],
+    );
+  });
+
+  testInputs('invalid inputs are rejected, and change nothing', async grid => {
+    const before = await grid.readNetwork();
+    const matrix = { rows: [0], cols: [0, 1], values: [1] };
+    for (const [call, code] of [
+      [() => grid.setInputs({ load: NaN }), 'invalid-costs'],
+      [() => grid.setInputs(new Map([['load', 1]])), 'invalid-costs'],
+      [() => grid.setInputs({ '': 1 }), 'invalid-costs'],
+      [() => grid.addInputs({ name: 'new', edge: 'L1' }), 'invalid-costs'],
+      [() => grid.addInputs({ name: 'new', matrix }), 'invalid-costs'],
+      [() => grid.addInputs({ name: 'new', minReporters: 70_000 }), 'invalid-costs'],
+      [() => grid.addInputs([{ name: 'new' }, { name: 'other', b: { nowhere: 1 } }]), 'unknown-name'],
+      [() => grid.removeInputs('load', 'CB 1, north'), 'invalid-costs'],
+      [() => grid.removeEdge('L1'), 'invalid-costs'],
+      [() => grid.inputs({ names: ['lod'] }), 'unknown-name'],
+      [() => backend.network({ ...GRID, inputs: [{ name: 'new', value: '1' }] }), 'invalid-system'],
+    ]) {
+      await rejects(call(), weir.InvalidSystem, code);
+    }
+
+    for (const call of [
+      () => grid.setInputs({ load: 1 }, { time: new Date(NaN) }),
+      () => grid.setInputs({ load: 1 }, { timestamp: 1 }),
+      () => grid.inputs({ state: 'stale' }),
+      () => grid.whatIf([{ setInputs: [[{ load: 1 }, { time: 1 }]] }]),
+    ]) {
+      await rejects(call(), weir.InvalidOption, 'invalid-request');
+    }
+    assert.deepEqual(await grid.readNetwork(), before);
+  });
+
+  const gain = { name: 'gain', value: 2, matrix: { rows: [0], cols: [0], values: [1.5] }, b: { 1: 3 } };
+  testLive('inputs add to A, which reads as its own values', [A, b, { inputs: [gain] }], async live => {
+    // [[7, -1], [-1, 3]] x = [3, 8]
+    assertClose((await live.read()).x, [0.85, 2.95]);
+    const own = await live.readSystem();
+    assert.deepEqual([...own.A.values, ...own.b], [...A.flat(), ...b]);
+
+    await rejects(live.replace(A, b), weir.InvalidSystem, 'invalid-system');
+    await live.removeInputs(['gain']);
+    assertClose((await live.read()).x, [1, 1]);
+  });
+
+  testLive('a system gets its first input later, and is then not replaced', [A, b], async live => {
+    assert.deepEqual(await inputValues(live), []);
+    await rejects(live.addInputs({ name: 'far', b: { 2: 1 } }), weir.InvalidSystem, 'invalid-costs');
+    await live.replace(A, b);
+
+    live.addInputs({ name: '__proto__', b: { 0: 1 } });
+    live.setInputs({ ['__proto__']: 11 });
+    await rejects(live.replace(A, b), weir.InvalidSystem, 'invalid-system');
+    assertClose((await live.read()).x, [4, 2]);
+    assert.deepEqual(await inputValues(live), [['__proto__', 11]]);
+  });
 
   testGrid('a network has flows, and takes updates by name', async grid => {
     assertClose(valuesOf((await grid.outputs()).outputs), [2, 1, 1, 4, 1]);

@@ -1,8 +1,9 @@
 // The agents of a session: their membership and their reports.
 
-import { concatenate, fromHex, toHex, utf8 } from '../bytes.js';
+import { compareBytes, concatenate, fromHex, toHex, utf8 } from '../bytes.js';
 import { ServerBusy } from '../errors.js';
 import { checkOptionNames, describe, invalid, isName, toEdits } from '../input.js';
+import { toNamedValues } from '../named_inputs.js';
 
 /** @import * as api from '../index.js' */
 /** @import { Session } from './session.js' */
@@ -67,6 +68,11 @@ export function toReport(agent, index, value, options) {
   };
 }
 
+export function toInputReport(agent, values, options) {
+  const inputs = Object.fromEntries(toNamedValues(values, 'values', 'invalid-costs'));
+  return { ...toReport(agent, [], [], options), inputs };
+}
+
 export function toWithdrawal(agent, options) {
   check(agent, options, ['sign']);
   return { ...toReport(agent, [], [], {}), withdraw: true };
@@ -96,21 +102,37 @@ function signedBytes(internalId, report, timestamp) {
   const { indices, values } = report.local_costs;
   const labels = indices.filter(index => typeof index === 'string').map(utf8);
   const hasTimeToLive = report.time_to_live_ms !== undefined;
+  const inputs = signedInputs(report.inputs ?? {});
   const parts = [
     utf8('weir cost report 1'),
     fromHex(internalId.replaceAll('-', '')),
     BigInt64Array.of(BigInt(timestamp)),
     Float64Array.of(report.computation_confidence),
-    Uint8Array.of((report.withdraw ? 1 : 0) + (hasTimeToLive ? 2 : 0)),
+    Uint8Array.of((report.withdraw ? 1 : 0) + (hasTimeToLive ? 2 : 0) + (inputs.length ? 4 : 0)),
     BigInt64Array.from(hasTimeToLive ? [BigInt(Math.round(report.time_to_live_ms))] : []),
     Uint32Array.of(indices.length),
     Uint32Array.from(indices, index => (typeof index === 'string' ? LABELED : index)),
     // JSON has no negative zero.
     Float64Array.from(values, value => value + 0),
     ...labels.flatMap(label => [Uint32Array.of(label.length), label]),
+    ...inputs,
     utf8(report.node_id),
   ];
   return concatenate(parts);
+}
+
+/**
+ * Returns the parts of a signed message for the `values` of inputs, or none if there are no values.
+ * @param {Record<string, number>} values
+ */
+function signedInputs(values) {
+  const inputs = Object.entries(values).map(([name, value]) => ({ name: utf8(name), value }));
+  if (!inputs.length) return [];
+
+  // Strings compare by UTF-16 code units, whose order differs from that of the bytes beyond U+FFFF.
+  inputs.sort((left, right) => compareBytes(left.name, right.name));
+  const parts = inputs.flatMap(({ name, value }) => [Uint32Array.of(name.length), name, Float64Array.of(value + 0)]);
+  return [Uint32Array.of(inputs.length), ...parts];
 }
 
 /** @param {Session} session */

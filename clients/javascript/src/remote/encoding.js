@@ -18,13 +18,14 @@ function encodeMatrix({ size, layout, first, second, values }) {
 }
 
 export function encodeSystem(system, x0) {
-  const { labels, edges, ground, outputs } = system.network ?? {};
+  const { labels, edges, ground, inputs, outputs } = system.network ?? {};
   return {
     matrix: edges ? undefined : encodeMatrix(system),
     edges: edges && encodeEdges(edges),
     ground,
     vector: [...system.b],
     labels,
+    inputs,
     outputs,
     initial_guess: x0 && [...x0],
   };
@@ -46,8 +47,8 @@ function decodeEdges(columns) {
 }
 
 /** Returns the network of a system, with an object for each edge, and with `min` and `max` in place of `limit`. */
-export function readNetworkFields({ labels, edges, vector, ground, outputs }) {
-  return { labels, edges: edges && decodeEdges(edges), b: vector, ground, outputs: outputs?.map(expandLimit) };
+export function readNetworkFields({ labels, edges, vector, ground, inputs, outputs }) {
+  return { labels, edges: edges && decodeEdges(edges), b: vector, ground, inputs, outputs: outputs?.map(expandLimit) };
 }
 
 export function decodeSystem({ matrix: { rows, data }, vector }) {
@@ -59,10 +60,11 @@ export function decodeSystem({ matrix: { rows, data }, vector }) {
 }
 
 /** Returns the fields that a `Solution` and a `State` have in common. */
-export const decodeAccuracy = ({ error_bound: bound, residual_norm }) => ({
+export const decodeAccuracy = ({ error_bound: bound, residual_norm, doubtful_inputs = 0 }) => ({
   errorBound: bound?.absolute ?? Infinity,
   errorBoundKind: bound?.kind ?? 'none',
   residualNorm: residual_norm ?? Infinity,
+  doubtfulInputs: doubtful_inputs,
 });
 
 /** @returns {api.Solution} */

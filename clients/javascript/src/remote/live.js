@@ -9,16 +9,16 @@ import {
   decodeNetwork,
   decodeSensitivities,
   hasEdgesError,
-  networkReplacementError,
+  toInputQuery,
   toOutputQuery,
   toSensitivityQuery,
   toWatch,
   toWhatIf,
 } from '../network.js';
-import { join, listAgents, removeAgent, sendReport, toReport, toWithdrawal } from './agents.js';
+import { join, listAgents, removeAgent, sendReport, toInputReport, toReport, toWithdrawal } from './agents.js';
 import { requestCertificate } from './certificates.js';
 import { decodeSystem, readNetworkFields } from './encoding.js';
-import { readOutputs, startWhatIf, watchOutputs } from './queries.js';
+import { readInputs, readOutputs, startWhatIf, watchOutputs } from './queries.js';
 import { abortable, onAbort } from '../signals.js';
 import { awaitSolution, pollSolution } from './solution.js';
 import { Subscription } from './subscription.js';
@@ -71,7 +71,6 @@ export class RemoteLive extends Editable {
   }
 
   async replace(A, b) {
-    if (this.#session.hasNetwork) throw networkReplacementError();
     const system = toSystem(A, b);
     this.#checkOpen();
     await this.#queue.replace(system);
@@ -92,6 +91,12 @@ export class RemoteLive extends Editable {
   /** @type {api.RemoteLive['report']} */
   async report(agent, index, value, options = {}) {
     const report = toReport(agent, index, value, options);
+    await this.#inOrder(() => sendReport(this.#session, report, options.sign));
+  }
+
+  /** @type {api.RemoteLive['reportInputs']} */
+  async reportInputs(agent, values, options = {}) {
+    const report = toInputReport(agent, values, options);
     await this.#inOrder(() => sendReport(this.#session, report, options.sign));
   }
 
@@ -142,6 +147,11 @@ export class RemoteLive extends Editable {
   /** @param {api.Abortable} [options] */
   async readNetwork({ signal } = {}) {
     return decodeNetwork(readNetworkFields(await this.#request('GET', '/system', { signal })));
+  }
+
+  async inputs(options) {
+    const query = toInputQuery(options);
+    return this.#inOrder(() => readInputs(this.#session, query), query.signal);
   }
 
   async outputs(options) {

@@ -1,7 +1,8 @@
-// What-if queries, outputs and watches of a session.
+// What-if queries, inputs, outputs and watches of a session.
 
 import { encodeCase } from '../edits.js';
 import { ServerError, SolveError } from '../errors.js';
+import { decodeInputs } from '../named_inputs.js';
 import { checkUsableDespite, decodeCase, decodeOutputs, recordAlerts } from '../network.js';
 import { problemError } from './problems.js';
 import { findFailure, maxWaitMs } from './solution.js';
@@ -13,6 +14,12 @@ import { Subscription } from './subscription.js';
 function encodeNames(names) {
   const list = names?.map(encodeURIComponent).join();
   return list === 'limits' ? '%6Cimits' : list;
+}
+
+/** @param {Session} session */
+export async function readInputs(session, { names, state, signal }) {
+  const query = { names: encodeNames(names), state };
+  return decodeInputs(await session.request('GET', '/inputs', { query, signal }));
 }
 
 /**
@@ -88,17 +95,19 @@ export function watchOutputs(session, { names, deadBand }, publish, signal) {
   let hasStarted = false;
   let isNewConnection;
 
-  const takeChanges = system_version => {
+  const takeChanges = frame => {
     const outputs = [...pending.values()];
     if (hasStarted && !outputs.length) return undefined;
     hasStarted = true;
     pending.clear();
     recordAlerts(taken, outputs);
-    return decodeOutputs({ system_version, outputs });
+    return decodeOutputs({ ...frame, outputs });
   };
 
-  const onOutputs = async ({ system_version, outputs }) => {
-    if (names) return publish(() => decodeOutputs({ system_version, outputs }));
+  const onOutputs = async frame => {
+    if (names) return publish(() => decodeOutputs(frame));
+
+    let { outputs } = frame;
     if (isNewConnection) {
       // A connection starts with all alerts instead of the changes.
       const current = new Set(outputs.map(({ name }) => name));
@@ -112,7 +121,7 @@ export function watchOutputs(session, { names, deadBand }, publish, signal) {
       if (output.state === (taken.get(output.name) ?? 'within')) pending.delete(output.name);
       else pending.set(output.name, output);
     }
-    publish(() => takeChanges(system_version));
+    publish(() => takeChanges(frame));
   };
 
   const onConnection = () => {

@@ -1,6 +1,7 @@
 // Sends a session's updates in order and exactly once.
 
 import { countEdits, encodeEdits } from '../edits.js';
+import { networkReplacementError } from '../network.js';
 import { encodeSystem, randomId } from './encoding.js';
 import { isTransient, problemError } from './problems.js';
 
@@ -13,6 +14,9 @@ import { isTransient, problemError } from './problems.js';
  */
 const MAX_BATCH_UPDATES = 2048;
 const MAX_BATCH_EDITS = 32_768;
+
+/** @type {(update: any) => boolean} */
+const usesInputs = ({ add_inputs = [], inputs = {} }) => add_inputs.length > 0 || Object.keys(inputs).length > 0;
 
 /** Updates that are sent in one request. */
 class Batch {
@@ -96,6 +100,8 @@ export class UpdateQueue {
     // A replacement does not depend on earlier updates, so it also recovers from their loss.
     const query = { ...this.#nextKey(), at_least: undefined };
     return this.run(async () => {
+      // The server would discard the labels, edges, inputs and outputs.
+      if (this.#session.hasNetwork) throw networkReplacementError();
       const acknowledgement = await this.#write('PUT', '/system', { query, body: encodeSystem(system) });
       this.#session.version = acknowledgement.system_version;
       this.#session.size = system.size;
@@ -134,8 +140,9 @@ export class UpdateQueue {
       return updates.length === 1 ? [{ error }] : this.#sendInHalves(updates);
     }
 
-    for (const { system_version } of results) {
+    for (const [position, { system_version, problem }] of results.entries()) {
       this.#session.version = Math.max(this.#session.version, system_version ?? 0);
+      if (!problem && usesInputs(updates[position])) this.#session.hasNetwork = true;
     }
     return results;
   }

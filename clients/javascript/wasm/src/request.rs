@@ -3,7 +3,7 @@
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
-use weir_solver::advanced::{Alerts, UpdateDocument};
+use weir_solver::advanced::{Alerts, InputDocument, UpdateDocument};
 use weir_solver::{
     Change, Id, Matrix, NetworkDefinition, Options, OutputSelection, Report, Update,
 };
@@ -46,11 +46,17 @@ pub(crate) enum Request {
     State {
         id: u64,
     },
+    /// Returns the own values of `A` and `b`, without the inputs.
     System {
         id: u64,
     },
     Network {
         id: u64,
+    },
+    /// Returns the values of the inputs with these `names`, or of all.
+    Inputs {
+        id: u64,
+        names: Option<Vec<String>>,
     },
     Outputs {
         id: u64,
@@ -91,6 +97,9 @@ pub(crate) struct OpenRequest {
     pub size: usize,
     pub layout: Option<Layout>,
     pub network: Option<NetworkDefinition>,
+    /// The inputs of `network`.
+    #[serde(default)]
+    pub inputs: Vec<InputDocument>,
     pub free_bytes: u64,
     pub options: Value,
     pub is_live: bool,

@@ -4,10 +4,12 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use serde_json::{Value, json};
-use weir_solver::advanced::{Alerts, Diagnosis, Mode, SolverExt, UpdateDocument, WatchRules};
+use weir_solver::advanced::{
+    Alerts, Diagnosis, InputDocument, LinearSystem, Mode, SolverExt, UpdateDocument, WatchRules,
+};
 use weir_solver::{
-    CancelToken, Error, Id, LimitState, Matrix, Network, OutputSelection, Report, Solver, Status,
-    Update,
+    CancelToken, Error, Id, Input, LimitState, Matrix, Network, NetworkDefinition, OutputSelection,
+    Report, Solver, Status, Update,
 };
 
 use crate::arrays::Arrays;
@@ -60,6 +62,7 @@ impl Systems {
                 Value::Null
             }
             Request::Network { id } => self.get(id).network(),
+            Request::Inputs { id, names } => self.get(id).inputs(names)?,
             Request::Outputs { id, selection } => self.get(id).outputs(&selection)?,
             Request::Alerts { id, reported, dead_band } => {
                 self.get(id).alerts(reported, dead_band)?
@@ -109,17 +112,22 @@ impl Systems {
 
 impl System {
     fn open(request: OpenRequest, input: &mut Arrays) -> Result<Self, Rejection> {
-        let OpenRequest { size, layout, network, free_bytes, options, is_live } = request;
+        let OpenRequest { size, layout, network, inputs, free_bytes, options, is_live } = request;
         let matrix = layout.map(|layout| layout.take_matrix(size, input));
         let b = input.take_floats();
         let options = parse_options(&options)?;
-        let network = network.map(Network::restore).transpose()?;
+        let inputs = inputs.into_iter().map(Input::from).collect();
+        let definition = network.map(|network| NetworkDefinition { inputs, ..network });
+        let mut network = definition.map(Network::restore).transpose()?;
 
         let system = match matrix {
             Some(matrix) => matrix.into_system(b),
             None => Ok(network.as_ref().and_then(Network::system).expect("it has edges")),
         };
-        let system = system.map_err(|errors| Error::from(Diagnosis::System(errors)))?;
+        let mut system = system.map_err(|errors| Error::from(Diagnosis::System(errors)))?;
+        if let Some(network) = &mut network {
+            system = network.include_inputs(system)?;
+        }
 
         let guess = input.floats.pop_front();
         let mode = if is_live { Mode::Live } else { Mode::Once };
@@ -157,16 +165,42 @@ impl System {
         Ok(json!({"size": self.solver.order(), "labels": labels}))
     }
 
-    /// Writes `A` in CSR form, and `b`.
+    /// Writes `A` in CSR form, and `b`, both without the inputs.
     fn write_system(&self, output: &mut Arrays) {
-        let (pointers, cols, values) = self.solver.matrix().into_raw_storage();
+        let mut matrix = self.solver.matrix();
+        let mut b = self.solver.b().to_vec();
+        if let Some(network) = self.solver.network().filter(|network| network.has_inputs()) {
+            let system = LinearSystem::new(matrix, b).expect("a solver's system is valid");
+            (matrix, b) = network.exclude_inputs(system).into_parts();
+        }
+
+        let (pointers, cols, values) = matrix.into_raw_storage();
         output.indices.extend([pointers, cols]);
-        output.floats.extend([values, self.solver.b().to_vec()]);
+        output.floats.extend([values, b]);
     }
 
+    /// Returns the definition of the network. Its inputs have the form of the HTTP API.
     fn network(&self) -> Value {
-        let definition = self.solver.network().map(Network::definition);
-        json!(definition.unwrap_or_default())
+        let network = self.solver.network();
+        let mut definition = json!(network.map(Network::definition).unwrap_or_default());
+        definition["inputs"] = json!(network.map(InputDocument::list).unwrap_or_default());
+        definition
+    }
+
+    fn inputs(&self, names: Option<Vec<String>>) -> Result<Value, Error> {
+        let none = Network::restore(NetworkDefinition::default())?;
+        let network = self.solver.network().unwrap_or(&none);
+        let describe = |(name, value): (&str, f64)| json!({"name": name, "value": value});
+        let inputs: Vec<Value> = match names {
+            Some(names) => {
+                let find = |name: &String| {
+                    network.input(name).map(|value| describe((name.as_str(), value)))
+                };
+                names.iter().map(find).collect::<Result<_, _>>()?
+            }
+            None => network.inputs().map(describe).collect(),
+        };
+        Ok(json!({"system_version": self.solver.version(), "inputs": inputs}))
     }
 
     fn outputs(&mut self, selection: &OutputSelection) -> Result<Value, Error> {
