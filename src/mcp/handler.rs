@@ -32,8 +32,9 @@ const INSTRUCTIONS: &str = "weir solves sparse linear systems A x = b, and the f
     solution, which is often faster than solving again. `solver_verification` checks a solution. \
     `what_if` evaluates changes without applying them. Indices start at 0. An error bound is \
     `proven` or `estimated`, or has the kind `none` if it is unknown. Report it, or that it is \
-    unknown, with any number that you quote. Text is rounded to seven significant digits; the \
-    bounds apply to the structured content, which has all digits.";
+    unknown, with any number that you quote, and say if it rests on doubtful inputs. Text is \
+    rounded to seven significant digits; the bounds apply to the structured content, which has \
+    all digits.";
 
 /// How long a client may cache the tools and templates. They change only with its permissions.
 const LIST_TTL_MS: u64 = 60_000;

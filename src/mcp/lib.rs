@@ -9,6 +9,7 @@ mod agents;
 mod executor;
 mod files;
 mod handler;
+mod inputs;
 mod lists;
 mod output;
 mod pages;

@@ -7,6 +7,7 @@ use weir_http::error::HttpProblem;
 use weir_http::request::params::DEFAULT_WAIT;
 use weir_policy::access::Permission;
 use weir_policy::ids::{SessionName, SystemVersion};
+use weir_protocol::json::is_default;
 use weir_protocol::problem::{Problem, ProblemKind};
 use weir_protocol::values::accuracy::ErrorBoundDef;
 use weir_session::query::{ReadResult, Unknowns};
@@ -37,6 +38,8 @@ struct Page<'a> {
     unknowns: usize,
     #[serde(with = "ErrorBoundDef")]
     error_bound: ErrorBound,
+    #[serde(skip_serializing_if = "is_default")]
+    doubtful_inputs: usize,
     start: u32,
     x: &'a [f64],
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -96,6 +99,7 @@ pub(crate) async fn read(access: &Access, uri: &str) -> Result<String, HttpProbl
             .accuracy
             .as_ref()
             .map_or(ErrorBound::NONE, |accuracy| accuracy.error_bound),
+        doubtful_inputs: status.doubtful_inputs,
         start,
         x: &state.x,
         labels: result.labels.as_deref(),

@@ -74,12 +74,25 @@ fn fields(schema: &mut Map<String, Value>) -> impl Iterator<Item = &mut Map<Stri
     fields.into_iter().flat_map(Map::values_mut).filter_map(Value::as_object_mut)
 }
 
+/// Leaves the description of an array to the array. Those of its items and their alternatives repeat
+/// what a label or an index is.
+fn hide_item_descriptions(schema: &mut Schema) {
+    let Some(Value::Object(items)) = schema.get_mut("items") else { return };
+    items.remove("description");
+
+    let choices = items.get_mut("anyOf").and_then(Value::as_array_mut);
+    for choice in choices.into_iter().flatten().filter_map(Value::as_object_mut) {
+        choice.remove("description");
+    }
+}
+
 fn generate<T: JsonSchema>(mut settings: SchemaSettings, omitted: &[&str]) -> Map<String, Value> {
     (settings.inline_subschemas, settings.meta_schema) = (true, None);
     let mut schema = settings.into_generator().into_root_schema_for::<T>();
     let simplify = |schema: &mut Schema| {
         normalize(schema);
         optional_fields(schema).for_each(non_null);
+        hide_item_descriptions(schema);
         for keyword in omitted.iter().chain(&["title", "format", "examples"]) {
             schema.remove(*keyword);
         }

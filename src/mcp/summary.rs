@@ -12,11 +12,12 @@ use weir_protocol::problem::warning::Warning;
 use weir_protocol::problem::{Problem, ProblemCategory, ProblemKind};
 use weir_protocol::solve::solution::Residual;
 use weir_protocol::values::accuracy::ErrorBoundDef;
-use weir_session::query::{OutputsResult, ReadResult, SolutionState};
+use weir_session::query::{InputSelection, OutputsResult, ReadResult, SolutionState};
 use weir_solver::advanced::Decimal;
 use weir_solver::{ErrorBound, LimitState, MethodName, OutputSelection, OutputValue};
 
 use crate::agents::Agent;
+use crate::inputs::{Input, describe_doubt, notable_inputs};
 use crate::output::{describe_value, shorten};
 use crate::ranking::main_outputs;
 use crate::selection::Selection;
@@ -57,6 +58,15 @@ pub(crate) struct Summary {
     /// With the main outputs, how many of all outputs violate a limit.
     #[serde(skip_serializing_if = "is_default")]
     pub violated: usize,
+    /// The number of inputs that are stale or lack a quorum.
+    #[serde(skip_serializing_if = "is_default")]
+    pub doubtful_inputs: usize,
+    /// The requested inputs, or else the first few, beginning with the doubtful ones.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub inputs: Vec<Input>,
+    /// With the first few inputs, the number of all.
+    #[serde(skip_serializing_if = "is_default")]
+    pub input_count: usize,
     /// The most deviating and the expired agents.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub agents: Vec<Agent>,
@@ -168,6 +178,9 @@ impl Summary {
             outputs: vec![],
             output_count: status.output_count(),
             violated: 0,
+            doubtful_inputs: status.doubtful_inputs,
+            inputs: vec![],
+            input_count: 0,
             agents: vec![],
             resource: resource_uri(status.session_id),
             warnings: notes.iter().map(|note| shorten(note)).collect(),
@@ -212,6 +225,32 @@ impl Summary {
         let states = result.values.iter().map(|output| output.state);
         self.violated = states.filter(|&state| state == LimitState::Violated).count();
         self.outputs = main_outputs(&result.values, MAIN_OUTPUTS);
+        Ok(())
+    }
+
+    /// Adds the inputs with these `names`, or else the notable ones.
+    ///
+    /// # Errors
+    /// Fails for an unknown name.
+    pub(crate) async fn add_inputs(
+        &mut self,
+        node: &Node,
+        session: SessionId,
+        names: Option<Vec<String>>,
+    ) -> Result<(), Problem> {
+        let is_selected = names.is_some();
+        let selection = InputSelection { names, only_doubtful: false };
+        let (version, inputs, _memory) = node.reserved_inputs(session, selection).await?;
+        if version != self.system_version && !inputs.is_empty() {
+            self.warnings.push(format!("the inputs are of version {}", version.0));
+        }
+
+        if is_selected {
+            self.inputs = inputs.into_iter().map(Input::from).collect();
+        } else {
+            self.input_count = inputs.len();
+            self.inputs = notable_inputs(inputs);
+        }
         Ok(())
     }
 
@@ -280,6 +319,11 @@ impl fmt::Display for Summary {
         if self.violated > 0 {
             write!(f, "\nViolations of limits: {}.", self.violated)?;
         }
+        f.write_str(&describe_doubt(self.doubtful_inputs))?;
+        if self.input_count > self.inputs.len() {
+            write!(f, "\nInputs ({} of {}):", self.inputs.len(), self.input_count)?;
+        }
+        self.inputs.iter().try_for_each(|input| write!(f, "\nInput {input}"))?;
         self.agents.iter().try_for_each(|agent| write!(f, "\nAgent {agent}"))?;
         self.warnings.iter().try_for_each(|warning| write!(f, "\nWarning: {warning}"))
     }

@@ -11,6 +11,7 @@ use weir_policy::access::Permission;
 use weir_protocol::queries::sensitivities::{SensitivitiesRequest, SensitivitiesResponse};
 use weir_solver::advanced::Decimal;
 
+use crate::inputs::describe_doubt;
 use crate::output::{Output, describe_value};
 use crate::schema;
 use crate::tool::{Call, Effect, Outcome, Tool, invalid_arguments, request_body, session_name};
@@ -21,7 +22,7 @@ pub(crate) const TOOL: Tool = Tool {
     name: "sensitivities",
     title: "Find what an output depends on",
     description: "Returns the largest derivatives of an edge's flow or an output with respect to \
-        b, and to the edges or A.",
+        b, the inputs, and the edges or A.",
     permission: Permission::Read,
     is_rate_limited: true,
     effect: Effect::ReadOnly,
@@ -57,9 +58,9 @@ async fn run(mut call: Call) -> Outcome {
 }
 
 fn describe(response: &SensitivitiesResponse) -> String {
-    let SensitivitiesResponse { session_id, system_version, doubtful_inputs: _, sensitivities } =
+    let SensitivitiesResponse { session_id, system_version, doubtful_inputs, sensitivities } =
         response;
-    let weir_solver::Sensitivities { output, b, edges, entries, inputs: _ } = sensitivities;
+    let weir_solver::Sensitivities { output, b, edges, entries, inputs } = sensitivities;
     let version = system_version.0;
     let output = describe_value(output);
     let mut text = format!("Session `{session_id}`, version {version}: {output}.");
@@ -68,8 +69,11 @@ fn describe(response: &SensitivitiesResponse) -> String {
     let entries = entries
         .iter()
         .map(|entry| format!("A[{}, {}]: {}", entry.row, entry.col, Decimal(entry.derivative)));
+    let inputs =
+        inputs.iter().map(|input| format!("{}: {}", input.input, Decimal(input.derivative)));
     for (title, items) in [
         ("Per unit of b", Vec::from_iter(b)),
+        ("Per unit of an input", inputs.collect()),
         ("Per relative increase of an edge's weight", edges.collect()),
         ("Per unit of A", entries.collect()),
     ] {
@@ -77,5 +81,5 @@ fn describe(response: &SensitivitiesResponse) -> String {
             let _ = write!(text, "\n{title}: {}", items.join("; "));
         }
     }
-    text
+    text + &describe_doubt(*doubtful_inputs)
 }

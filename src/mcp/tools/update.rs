@@ -31,7 +31,7 @@ const MAX_VIOLATIONS: usize = 5;
 pub(crate) const TOOL: Tool = Tool {
     name: "update_session",
     title: "Change a system",
-    description: "Atomically changes b, A, edges or nodes in a live session, and \
+    description: "Atomically changes b, A, inputs, edges or nodes in a live session, and \
         returns the new solution and its violations. Other clients see the change. \
         A symmetric change needs both triangles.",
     permission: Permission::Change,
@@ -78,6 +78,14 @@ struct Arguments {
     /// Each is {"from", "to", "weight", "name"?, "shift"?, "offset"?, "limit"?}. Or an array per field.
     #[schemars(with = "Option<schema::ListOr<schema::AnyObject>>")]
     add_edges: Option<Value>,
+    #[schemars(with = "Option<Vec<String>>")]
+    remove_inputs: Option<Value>,
+    /// Like `inputs` of `sublinear_solver_stream`. Redefines an existing input.
+    #[schemars(with = "Option<Vec<schema::AnyObject>>")]
+    add_inputs: Option<Value>,
+    /// Sets inputs: {name: value}.
+    #[schemars(with = "Option<schema::AnyObject>")]
+    inputs: Option<Value>,
     /// An idempotency key.
     update_id: Option<String>,
     /// What to return: labels or zero-based indices of `x`, or names of edges or outputs.
@@ -189,6 +197,9 @@ async fn apply(
         ("add_nodes", arguments.add_nodes),
         ("ground", arguments.ground),
         ("add_edges", arguments.add_edges),
+        ("remove_inputs", arguments.remove_inputs),
+        ("add_inputs", arguments.add_inputs),
+        ("inputs", arguments.inputs),
         ("source_node", arguments.update_id.as_ref().map(|_| "mcp".into())),
         ("update_id", arguments.update_id.map(Value::from)),
     ]);

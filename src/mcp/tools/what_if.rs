@@ -9,10 +9,12 @@ use serde_json::Value;
 use weir_http::api::what_if::WhatIfRun;
 use weir_policy::access::Permission;
 use weir_policy::ids::SystemVersion;
+use weir_protocol::json::is_default;
 use weir_protocol::problem::Problem;
 use weir_protocol::queries::what_if::{CaseLine, Counts, Started, WhatIfRequest, WorstCases};
 use weir_solver::advanced::Decimal;
 
+use crate::inputs::describe_doubt;
 use crate::lists::{CostsForm, edits_to_columns};
 use crate::output::{Output, describe, describe_value};
 use crate::schema;
@@ -55,6 +57,8 @@ struct Screened {
     system_version: SystemVersion,
     base_violations: usize,
     base_undetermined: usize,
+    #[serde(skip_serializing_if = "is_default")]
+    doubtful_inputs: usize,
     #[serde(flatten)]
     counts: Counts,
     #[serde(flatten)]
@@ -82,7 +86,7 @@ async fn run(mut call: Call) -> Outcome {
         (run, cases) = run.next_chunk(access, collect).await?;
     }
 
-    let &Started { system_version, base_violations, base_undetermined, .. } =
+    let &Started { system_version, base_violations, base_undetermined, doubtful_inputs, .. } =
         run.screening.started();
     let counts = run.screening.counts();
     let Counts { cases: total, with_violations, with_islands, failed } = counts;
@@ -98,6 +102,7 @@ async fn run(mut call: Call) -> Outcome {
         let _ =
             write!(text, " Limits not checked because of an existing island: {base_undetermined}.");
     }
+    text += &describe_doubt(doubtful_inputs);
 
     let values_per_case = MAX_VALUES / cases.worst.len().max(1);
     for case in &mut cases.worst {
@@ -111,7 +116,14 @@ async fn run(mut call: Call) -> Outcome {
         let _ = write!(text, "\nCase {} failed: {}", error.index, describe(&error.problem));
     }
 
-    let screened = Screened { system_version, base_violations, base_undetermined, counts, cases };
+    let screened = Screened {
+        system_version,
+        base_violations,
+        base_undetermined,
+        doubtful_inputs,
+        counts,
+        cases,
+    };
     Ok(Output::new(text, &screened))
 }
 

@@ -35,6 +35,10 @@ pub(crate) struct Arguments {
     /// `weight·(x[from] − x[to] − shift) + offset`. A null end is ground.
     #[schemars(with = "Option<schema::ListOr<EdgeItem>>")]
     edges: Option<Value>,
+    /// Named numbers, each {"name", "value"?, "b"?: {label or index: coefficient}, "edges"?: [names]}. One adds
+    /// coefficient·value to `b`, and multiplies the weights of its edges.
+    #[schemars(with = "Option<Vec<schema::AnyObject>>")]
+    inputs: Option<Value>,
     /// Linear functions of x, each {"name", "indices", "values", "min"?, "max"?}.
     #[schemars(with = "Option<Vec<schema::AnyObject>>")]
     outputs: Option<Value>,
@@ -127,8 +131,9 @@ impl Arguments {
         let inject = self.inject.take();
         let labels = self.labels.take();
         let edges = self.edges.take();
+        let inputs = self.inputs.take();
         let outputs = self.outputs.take();
-        let has_network = labels.is_some() || edges.is_some() || outputs.is_some();
+        let has_network = [&labels, &edges, &inputs, &outputs].into_iter().any(Option::is_some);
         let ground = self.ground.take();
 
         match (self.matrix.take(), self.vector.take(), self.matrix_file.take()) {
@@ -149,6 +154,7 @@ impl Arguments {
                     ("labels", labels),
                     ("edges", edges),
                     ("ground", ground.map(Value::from)),
+                    ("inputs", inputs),
                     ("outputs", outputs),
                 ]);
                 let body = solve_body(system, inject)?;

@@ -5,6 +5,7 @@
 
 mod access;
 mod heavy;
+mod inputs;
 mod networks;
 mod task;
 mod tools;

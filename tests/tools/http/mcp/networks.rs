@@ -7,7 +7,7 @@ use crate::support::http::mcp::{SOLVE, small_system};
 use crate::support::http::server::TestServer;
 
 /// Returns the manual's network as the session `s`. `main` carries 5, and `spur` 1.
-fn network() -> Value {
+pub(super) fn network() -> Value {
     let manual = include_str!("../../../../docs/server/mcp.md");
     let section = manual.split("## Networks").nth(1).unwrap();
     let block = section.split("```").nth(1).unwrap().strip_prefix("json").unwrap();
@@ -17,7 +17,7 @@ fn network() -> Value {
 }
 
 #[track_caller]
-fn assert_flows(outputs: &Value, expected: &[(&str, f64)]) {
+pub(super) fn assert_flows(outputs: &Value, expected: &[(&str, f64)]) {
     assert_eq!(outputs.as_array().map(Vec::len), Some(expected.len()), "{outputs}");
     for (index, &(name, flow)) in expected.iter().enumerate() {
         let error = outputs[index]["value"].as_f64().unwrap() - flow;
