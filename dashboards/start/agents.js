@@ -59,12 +59,11 @@ const agentRow = agent => ({
   Latency: agent.network_latency === undefined ? '' : formatDuration(agent.network_latency),
 });
 
-function describeMembership({ membership, agents = [], agents_unavailable, doubtful_inputs: doubtful }) {
+function describeMembership({ membership, agents = [], agents_unavailable }) {
   const { active, cost_aggregation: aggregation, agent_time_to_live_ms: timeToLiveMs } = membership;
   const sentences = [
-    `${formatCount(active)} active. Each entry is the ${aggregation.replace('_', ' ')} of the reported values.`,
+    `${formatCount(active)} active. Each input is the ${aggregation.replace('_', ' ')} of the reported values.`,
     aggregation !== 'sum' && 'Deviation is the largest distance from that.',
-    doubtful && `Entries that are stale or lack a quorum: ${formatCount(doubtful)}.`,
     timeToLiveMs && `An agent expires after ${formatDuration(timeToLiveMs)} of silence.`,
     agents.length > MAX_ROWS &&
       `The table shows ${MAX_ROWS} of ${formatCount(agents.length)}, the conspicuous ones first.`,

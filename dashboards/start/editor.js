@@ -106,9 +106,11 @@ export class Editor {
 
   /** Enables editing of `session`, continuing from the result of an earlier `savedEdits`. */
   enable(session, { bDeltas = [], disconnected = [] }) {
-    const stillDisconnected = disconnected.filter(
-      ([edge]) => this.picture.edges?.[edge] && this.picture.isDisconnected(edge),
-    );
+    const { picture } = this;
+    // An edge that only an input has opened does not need its own weight restored.
+    const isDisconnected = edge =>
+      picture.network ? !picture.network.edges[edge].weight : picture.isDisconnected(edge);
+    const stillDisconnected = disconnected.filter(([edge]) => picture.edges?.[edge] && isDisconnected(edge));
     Object.assign(this, { session, bDeltas: new Map(bDeltas), disconnected: new Map(stillDisconnected) });
     this.updateLabels();
   }
@@ -154,7 +156,15 @@ export class Editor {
     const { network } = picture;
     const action = this.session ? `${this.edgeAction(edge)} ` : '';
     if (!network) return `${action}${picture.edges[edge].map(end => picture.indexOf(end)).join('–')}`;
+
+    const input = this.inputHolding(edge);
+    if (input) return `${network.describeEdge(edge)}: opened by the input ${input}`;
     return `${action}${network.describeEdge(edge)}: ${network.describeFlow(edge, picture.shownFlow(edge))}`;
+  }
+
+  /** Returns the name of the input that keeps an edge out of service, unless this page has disconnected it too. */
+  inputHolding(edge) {
+    return this.disconnected.has(edge) ? undefined : this.picture.network?.openedBy(edge);
   }
 
   edgeAction(edge) {
@@ -186,7 +196,7 @@ export class Editor {
     $('undo').disabled = !this.bDeltas.size && !this.disconnected.size;
 
     const edges = this.session && picture.couplings ? picture.incidentEdges[node].slice(0, MAX_EDGE_BUTTONS) : [];
-    const key = edges.map(edge => `${edge}${picture.isDisconnected(edge)}`).join();
+    const key = edges.map(edge => `${edge}${picture.isDisconnected(edge)}${this.inputHolding(edge)}`).join();
     if ($('edges').dataset.key !== key) {
       $('edges').dataset.key = key;
       $('edges').replaceChildren(...edges.map(edge => this.createEdgeButton(edge, node)));
@@ -204,7 +214,8 @@ export class Editor {
       picture.incidentEdges[node].some(incident => incident !== edge && otherEnd(incident) === other);
     const neighbor = other === undefined ? 'ground' : picture.nameOf(other);
     const line = picture.network ? `${picture.network.edges[edge].name} to` : 'the line to node';
-    const label = `${this.edgeAction(edge)} ${line} ${neighbor}`;
+    const disabled = Boolean(this.inputHolding(edge));
+    const label = disabled ? this.describeEdge(edge) : `${this.edgeAction(edge)} ${line} ${neighbor}`;
     const className = picture.isDisconnected(edge) ? 'edge disconnected' : 'edge';
 
     const onclick = async () => {
@@ -214,7 +225,7 @@ export class Editor {
     const attributes = { type: 'button', className, 'aria-label': label, title: label, 'data-edge': edge, onclick };
     return createElement(
       'button',
-      attributes,
+      { ...attributes, disabled },
       isParallel ? `${neighbor} (${picture.network.edges[edge].name})` : neighbor,
     );
   }

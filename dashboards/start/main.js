@@ -263,19 +263,24 @@ function showNewStructure({ version, size }) {
   return refreshLayout(version);
 }
 
-/** Returns the edges of a session as a `Network`, if it has any and `layout` has a node for each unknown. */
+/**
+ * Returns the edges of a session as a `Network`, if it has any and `layout` has a node for each unknown. If inputs add to
+ * A, it removes the couplings from `layout`: they include the inputs, so the editor must not set them as own values.
+ */
 async function loadNetwork(current, layout) {
-  if (!layout.couplings || !(await backend.status(current.id))?.network?.edges) return null;
+  const status = layout.couplings && (await backend.status(current.id));
+  if (!status?.network || !(status.network.edges || status.live)) return null;
   const foreignVersions = layout.system_version - current.sentUpdates;
   const definition = await (await current.open()).readNetwork().catch(error => {
     throw toPageError(error);
   });
-  return definition.edges
+  if (definition.inputs.some(input => input.matrix)) delete layout.couplings;
+  return definition.edges?.length
     ? Object.assign(new Network(definition, examples[owned?.example]?.unit), { foreignVersions })
     : null;
 }
 
-/** Reloads the edges while other clients update the system, because the flows depend on their weights. */
+/** Reloads the edges while other clients update the system, because the flows depend on their weights and inputs. */
 async function refreshEdges() {
   const { network } = picture;
   const current = session;
@@ -292,7 +297,7 @@ async function refreshEdges() {
       // A replacement gets a new layout and network.
       if (picture.network !== network) return;
       if (!network.hasStructure(definition)) return await showNewStructure(current.state);
-      network.edges = definition.edges;
+      network.setValues(definition);
       drawSolution();
       await new Promise(resolve => setTimeout(resolve, Math.max(2000, pollDelayMs())));
     }

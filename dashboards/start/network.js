@@ -7,8 +7,10 @@ export const LOADING_CLASSES = [0, 0.5, 0.8, 1];
 
 export class Network {
   /** Takes the result of the package's `readNetwork`, and the unit of flows and of b if it is known. */
-  constructor({ labels, edges, b }, unit) {
-    Object.assign(this, { labels, edges, unit, size: b.length });
+  constructor(definition, unit) {
+    const { labels, edges, b } = definition;
+    Object.assign(this, { labels, unit, size: b.length });
+    this.setValues(definition);
     this.hasLimits = edges.some(({ min, max }) => min !== undefined || max !== undefined);
     this.edgeByName = new Map(edges.map(({ name }, edge) => [name, edge]));
     /** The nodes of each edge. An edge to the ground has its node twice. */
@@ -23,6 +25,31 @@ export class Network {
     });
   }
 
+  /** Takes the edges, which have their own weights, and the inputs from a result of `readNetwork`. */
+  setValues({ edges, inputs }) {
+    this.edges = edges;
+    /** The inputs that multiply the weight of an edge, by its name. */
+    this.inputsByEdge = new Map();
+    for (const input of inputs) {
+      for (const name of input.edges ?? []) this.inputsByEdge.set(name, [...this.#inputsOf(name), input]);
+    }
+  }
+
+  #inputsOf(name) {
+    return this.inputsByEdge.get(name) ?? [];
+  }
+
+  /** Returns the weight of an edge, including its inputs. */
+  weightOf(edge) {
+    const { name, weight } = this.edges[edge];
+    return this.#inputsOf(name).reduce((product, { value }) => product * value, weight);
+  }
+
+  /** Returns the name of an input that takes an edge out of service, if there is one. */
+  openedBy(edge) {
+    return this.#inputsOf(this.edges[edge].name).find(({ value }) => value === 0)?.name;
+  }
+
   /** Returns whether a later result of `readNetwork` has the same nodes and edges in the same positions. */
   hasStructure(definition) {
     const key = ({ labels, edges }) => JSON.stringify([labels, edges?.map(({ name, from, to }) => [name, from, to])]);
@@ -30,9 +57,10 @@ export class Network {
   }
 
   flowsAt(x) {
-    return this.edges.map(
-      ({ from, to, weight, shift, offset }) => weight && weight * ((x[from] ?? 0) - (x[to] ?? 0) - shift) + offset,
-    );
+    return this.edges.map(({ from, to, shift, offset }, edge) => {
+      const weight = this.weightOf(edge);
+      return weight && weight * ((x[from] ?? 0) - (x[to] ?? 0) - shift) + offset;
+    });
   }
 
   /** Returns `flow` as a fraction of the limit on its side of 0, or NaN if there is none. */

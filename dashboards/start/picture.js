@@ -216,7 +216,7 @@ export class Picture {
     return this.network?.hasLimits ? this.themeColor('--muted') : this.colorOf(this.heights[node]);
   }
   isDisconnected(edge) {
-    return this.network ? !this.network.edges[edge].weight : this.couplings?.[edge].every(value => value === 0);
+    return this.network ? !this.network.weightOf(edge) : this.couplings?.[edge].every(value => value === 0);
   }
   shownFlow(edge) {
     return (this.outage?.flows ?? this.flows)?.[edge] ?? NaN;

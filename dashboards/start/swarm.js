@@ -1,10 +1,11 @@
-// The panel above a session: its owner, verification, drift, certificate, agents and events.
+// The panel above a session: its owner, verification, drift, certificate, doubtful inputs, agents and events.
 
 import { access, fetchWithCredentials, pollDelayMs } from '../common/access.js';
 import { $ } from '../common/dom.js';
 import { createFacts, createNote, createState, updateChildren } from '../common/elements.js';
 import { countOf, formatBound, formatClock, formatCount, formatVersion } from '../common/format.js';
 import { renderAgents } from './agents.js';
+import { DoubtfulInputs } from './doubtful_inputs.js';
 import { EventList, ownerOf } from './events.js';
 
 const POLL_INTERVAL_MS = 1000;
@@ -68,6 +69,7 @@ export class SwarmPanel {
   #controller;
   #events;
   #certificate;
+  #doubtful;
   /** The time at which the next refresh is due. */
   #dueAt;
 
@@ -82,10 +84,12 @@ export class SwarmPanel {
     this.#controller = new AbortController();
     this.#events = new EventList();
     this.#certificate = undefined;
+    this.#doubtful = new DoubtfulInputs();
     this.#render(status);
 
     const { signal } = this.#controller;
-    const needsRequest = status.membership || status.verification_state?.certified_version !== undefined;
+    const needsRequest =
+      status.membership || status.doubtful_inputs || status.verification_state?.certified_version !== undefined;
     this.#dueAt = needsRequest ? 0 : performance.now() + this.#intervalMs();
     while (!signal.aborted) {
       if (!document.hidden && performance.now() >= this.#dueAt) await this.#refresh(status.internal_id, signal);
@@ -101,6 +105,7 @@ export class SwarmPanel {
 
   addFrame(frame) {
     if (this.#events?.addFrame(frame) || CHANGE_FRAMES.includes(frame.type)) this.#dueAt = 0;
+    if (frame.x_partial && (frame.doubtful_inputs ?? 0) !== this.#doubtful?.count) this.#dueAt = 0;
   }
 
   #intervalMs() {
@@ -109,6 +114,7 @@ export class SwarmPanel {
 
   async #refresh(id, signal) {
     this.#dueAt = performance.now() + this.#intervalMs();
+    const doubtful = this.#doubtful;
     const read = async resource => {
       const response = await fetchWithCredentials(`api/v1/sessions/${id}${resource}`, { signal });
       if (!response.ok) throw new Error(`HTTP status ${response.status}`);
@@ -121,6 +127,7 @@ export class SwarmPanel {
       const isNewer = version > (this.#certificate?.statement.system_version ?? -1);
       // If the request fails, the previous certificate stays, with its version.
       const certificate = isNewer ? await read('/certificate?settled=0').catch(() => undefined) : undefined;
+      await doubtful.load(status, read);
       signal.throwIfAborted();
 
       this.#certificate = certificate ?? this.#certificate;
@@ -147,6 +154,7 @@ export class SwarmPanel {
     };
     updateChildren($('facts'), createFacts(facts));
 
+    this.#doubtful.render(status);
     // The browser's clock may differ from the server's.
     renderAgents(status, Date.parse(status.opened_at) + status.elapsed_ms);
     this.#events.addStatus(status);

@@ -35,6 +35,7 @@ const ASSETS: &[(&str, &str)] = &[
     asset!("start/axes.js"),
     asset!("start/backend.js"),
     asset!("start/chart.js"),
+    asset!("start/doubtful_inputs.js"),
     asset!("start/editor.js"),
     asset!("start/events.js"),
     asset!("start/examples.js"),

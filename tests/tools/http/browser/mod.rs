@@ -390,3 +390,29 @@ fn pages_show_the_faulty_meter_the_dead_meter_and_the_takeover() {
         json!({ "nodes": nodes, "departed": killed, "owner": owner, "takeovers": [takeover] });
     assert_eq!(observed["status"], expected);
 }
+
+#[test]
+fn start_page_lists_doubtful_inputs_and_edits_only_own_values() {
+    let observed = run_in_browser(&TestServer::start(), "start_page_inputs.mjs");
+    for problems in ["errors", "violations", "overflows"] {
+        assert_eq!(observed[problems], json!([]), "{problems}");
+    }
+
+    let markup = r#"<img src=x onerror="throw 1">"#;
+    let first = &observed["withoutAgents"];
+    let row = json!([markup, "No quorum", "needs 3 active agents", "3", "not set yet"]);
+    assert_eq!(first["rows"][0], row);
+    assert_eq!(first["rows"].as_array().unwrap().len(), 12);
+    assert!(first["note"].as_str().unwrap().contains("14 doubtful inputs"), "{first}");
+    assert_eq!(first["showsAgents"], false);
+    assert!(observed["reported"][2].as_str().unwrap().starts_with("<b>north</b>: 3"), "{observed}");
+
+    assert_eq!(observed["disconnected"], json!([false, false, true]));
+    let label = "bypass (plant–farm): opened by the input breaker";
+    assert_eq!(observed["opened"], json!({ "isDisabled": true, "label": label }));
+
+    assert!((number(&observed["movedTo"]) + 10.0).abs() < 0.1, "{observed}");
+    assert!((number(&observed["b"]) + 1.0).abs() < 1e-9, "{observed}");
+    assert_eq!(observed["weight"], 2);
+    assert_eq!(observed["edgeButtons"], json!([2, 0]));
+}
