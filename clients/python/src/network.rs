@@ -3,8 +3,8 @@
 use pyo3::prelude::*;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
-use weir_solver::advanced::{EdgeColumns, OutputDocument};
-use weir_solver::{Ground, NetworkDefinition, Output};
+use weir_solver::advanced::{EdgeColumns, InputDocument, OutputDocument};
+use weir_solver::{Ground, Input, Network, NetworkDefinition, Output};
 
 /// An argument or a result that is converted by its serde implementation.
 pub(crate) struct Json<T>(pub T);
@@ -34,6 +34,8 @@ pub(crate) struct Definition {
     #[serde(default)]
     ground: Vec<Ground>,
     outputs: Vec<OutputDocument>,
+    #[serde(default)]
+    inputs: Vec<InputDocument>,
 }
 
 impl Definition {
@@ -51,15 +53,17 @@ impl Definition {
             b,
             ground: self.ground,
             outputs,
+            inputs: self.inputs.into_iter().map(Input::from).collect(),
             ..NetworkDefinition::default()
         }
     }
 }
 
-impl From<NetworkDefinition> for Definition {
-    fn from(NetworkDefinition { labels, edges, ground, outputs, .. }: NetworkDefinition) -> Self {
+impl From<&Network> for Definition {
+    fn from(network: &Network) -> Self {
+        let NetworkDefinition { labels, edges, ground, outputs, .. } = network.definition();
         let edges = edges.map(EdgeColumns::from_iter);
         let outputs = outputs.into_iter().map(OutputDocument::from).collect();
-        Self { labels, edges, ground, outputs }
+        Self { labels, edges, ground, outputs, inputs: InputDocument::list(network) }
     }
 }

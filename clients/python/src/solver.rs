@@ -8,7 +8,7 @@ use pyo3::prelude::*;
 use pyo3::types::{PyDict, PyTuple};
 use weir_solver::advanced::UpdateDocument;
 use weir_solver::advanced::entries::AccuracyTarget;
-use weir_solver::advanced::{Diagnosis, Mode, SolverExt};
+use weir_solver::advanced::{Diagnosis, LinearSystem, Mode, SolverExt};
 use weir_solver::{
     CancelToken, Change, Error, Freedom, Id, Network, Orientation, OutputSelection, OutputValue,
     Undetermined,
@@ -40,13 +40,16 @@ pub struct Solver {
 
 #[pymethods]
 impl Solver {
+    /// Opens a system of own values, to which the inputs of the `definition` add.
     #[new]
+    #[pyo3(signature = (a, b, x0, options, is_live, definition=None))]
     fn new(
         a: &Bound<'_, PyAny>,
         b: PyReadonlyArray1<'_, f64>,
         x0: Option<PyReadonlyArray1<'_, f64>>,
         options: &Bound<'_, PyDict>,
         is_live: bool,
+        definition: Option<Json<Definition>>,
     ) -> PyResult<Self> {
         let options =
             options::from_dict(options, arrays::size::<f64>(a)?, memory::Reserve::SYSTEM)?;
@@ -57,7 +60,14 @@ impl Solver {
 
         let solver = call::run(a.py(), |_| {
             let system = matrix.into_system(b).map_err(Diagnosis::System)?;
-            weir_solver::Solver::open(system, None, x0, options, mode)
+            let Some(Json(definition)) = definition else {
+                return weir_solver::Solver::open(system, None, x0, options, mode);
+            };
+            let mut network = Network::restore(definition.complete(system.order(), vec![]))?;
+            let system = network.include_inputs(system)?;
+            let mut solver = weir_solver::Solver::open(system, None, x0, options, mode)?;
+            solver.set_network(network)?;
+            Ok(solver)
         })?;
         Ok(Self::wrap(solver))
     }
@@ -81,21 +91,19 @@ impl Solver {
         Ok(Self::wrap(solver))
     }
 
-    /// Gives the system labels and outputs.
-    fn set_network(&mut self, py: Python<'_>, definition: Json<Definition>) -> PyResult<()> {
-        self.run(py, |this, _| {
-            let network = Network::restore(definition.0.complete(this.solver.order(), vec![]))?;
-            this.solver.set_network(network)
-        })
-    }
-
     #[getter]
     fn has_network(&mut self, py: Python<'_>) -> PyResult<bool> {
         Ok(self.checked(py)?.network().is_some())
     }
 
     fn definition(&mut self, py: Python<'_>) -> PyResult<Json<Option<Definition>>> {
-        Ok(Json(self.checked(py)?.network().map(|network| network.definition().into())))
+        Ok(Json(self.checked(py)?.network().map(Definition::from)))
+    }
+
+    /// Returns the name and the value of each input.
+    fn inputs(&mut self, py: Python<'_>) -> PyResult<Vec<(String, f64)>> {
+        let inputs = self.checked(py)?.network().into_iter().flat_map(Network::inputs);
+        Ok(inputs.map(|(name, value)| (name.to_owned(), value)).collect())
     }
 
     /// Returns `b` as it was given, if edges define the system.
@@ -254,17 +262,28 @@ impl Solver {
         Ok(work.strategy.map(|strategy| strategy.as_str()))
     }
 
+    /// Returns `b` without what the inputs add to it, in a system without edges.
     fn b<'py>(&mut self, py: Python<'py>) -> PyResult<Vector<'py>> {
-        Ok(PyArray1::from_slice(py, self.checked(py)?.b()))
+        let solver = self.checked(py)?;
+        let own = solver.network().map(|network| network.own_b(solver.b()));
+        Ok(PyArray1::from_slice(py, own.as_deref().unwrap_or(solver.b())))
     }
 
-    /// Returns the values, column indices and row pointers of `A`, and `b`.
+    /// Returns the values, column indices and row pointers of `A`, and `b`. With
+    /// `own_values`, they are without what the inputs add.
     fn system<'py>(
         &mut self,
         py: Python<'py>,
+        own_values: bool,
     ) -> PyResult<(Vector<'py>, Indices<'py>, Indices<'py>, Vector<'py>)> {
-        let (a, b) =
-            self.run(py, |this, _| Ok((this.solver.matrix(), this.solver.b().to_vec())))?;
+        let (a, b) = self.run(py, |this, _| {
+            let (a, b) = (this.solver.matrix(), this.solver.b().to_vec());
+            let Some(network) = this.solver.network().filter(|_| own_values) else {
+                return Ok((a, b));
+            };
+            let system = LinearSystem::new(a, b).map_err(Diagnosis::System)?;
+            Ok(network.exclude_inputs(system).into_parts())
+        })?;
         let (pointers, cols, values) = a.into_raw_storage();
         let widen = |indices: Vec<u32>| PyArray1::from_iter(py, indices.into_iter().map(i64::from));
         Ok((

@@ -49,8 +49,8 @@ def test_a_cycle_is_detected(source: str) -> None:
 def test_the_top_level_has_only_the_entry_points() -> None:
     expected = """
         patch_scipy spsolve splu factorized cholesky slogdet solve_batch solve live network pagerank from_networkx
-        from_pandapower connect Live Solution Factorization Cholesky Case Edge Output Watch WeirError SingularMatrix
-        WeirWarning
+        from_pandapower connect Live Solution Factorization Cholesky Case Edge Input Output Watch WeirError
+        SingularMatrix WeirWarning
     """.split()
     assert weir.__all__ == expected
     modules = {"config", "errors", "grids", "server", "types"}

@@ -49,6 +49,7 @@ if not _IS_COMMAND:
     from weir._factorization.cholesky import Cholesky, cholesky
     from weir._factorization.drop_ins import Factorization, factorized, slogdet, splu, spsolve
     from weir._grid.grid import from_pandapower
+    from weir._live.inputs import Input
     from weir._live.outputs import Edge, Output, Watch
     from weir._live.system import Live
     from weir._live.what_if import Case
@@ -81,6 +82,7 @@ __all__ = [
     "Cholesky",
     "Case",
     "Edge",
+    "Input",
     "Output",
     "Watch",
     "WeirError",

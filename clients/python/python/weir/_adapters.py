@@ -10,7 +10,7 @@ from weir._api import network
 from weir._live.definition import output_documents
 from weir._live.names import as_list, unknown_name
 from weir._live.names import edge_name as name_by_ends
-from weir._live.numbered import AmbiguousNumbers, NumberedLive
+from weir._live.numbered import AmbiguousNumbers, NumberedLive, checked_inputs
 from weir._live.system import Live
 from weir._remote.backend import RemoteLive
 from weir._remote.server import Server
@@ -73,10 +73,13 @@ def from_networkx(
     labels = [str(node) for node in graph]
 
     ambiguous_nodes = AmbiguousNumbers("node", labels)
+    ambiguous_edges = AmbiguousNumbers("edge", names)
     if options.get("outputs") is not None:
         options["outputs"] = as_list(options["outputs"])  # An iterator can be read only once.
         for output in output_documents(options["outputs"]):
             ambiguous_nodes.reject(output["indices"])
+    if options.get("inputs") is not None:
+        options["inputs"] = checked_inputs(options["inputs"], ambiguous_nodes, ambiguous_edges)
 
     system = (network if server is None else server.network)(
         [str(edge[0]) for edge in edges],
@@ -94,7 +97,7 @@ def from_networkx(
     system.__class__ = NumberedLive if server is None else RemoteNumberedLive
     numbered = cast(NumberedLive, system)
     numbered._nodes = ambiguous_nodes
-    numbered._edges = AmbiguousNumbers("edge", names)
+    numbered._edges = ambiguous_edges
     return numbered
 
 

@@ -9,6 +9,7 @@ from weir._arrays import DenseLike, MatrixLike, VectorLike
 from weir._live.complex import open_system, solve_system
 from weir._live.definition import edge_definition, matrix_definition
 from weir._live.in_process import InProcessBackend, solve_in_process
+from weir._live.inputs import Input
 from weir._live.names import EndsLike, GroundLike, LimitsLike, NamesLike
 from weir._live.outputs import Output
 from weir._live.system import Live
@@ -105,6 +106,7 @@ def live(
     *,
     x0: VectorLike | None = None,
     labels: NamesLike | None = None,
+    inputs: Iterable[Input] | None = None,
     outputs: Iterable[Output] | None = None,
     method: Method = "hybrid",
     preconditioner: Preconditioner | None = None,
@@ -126,6 +128,8 @@ def live(
         Initial right-hand side.
     labels : array_like of str, shape (n,), optional
         A unique label for each unknown of a real system. Labels can stand for indices, and appear in error messages.
+    inputs : iterable of Input, optional
+        Named numbers on which ``A`` and ``b`` of a real system depend. See :meth:`Live.set_inputs`.
     outputs : iterable of Output, optional
         Named linear functions of ``x``, with optional limits. See :attr:`Live.outputs`.
     x0, method, preconditioner, tolerance, max_iterations, restart, damping, max_memory : optional
@@ -166,7 +170,7 @@ def live(
     reject_unknown_options(live, unknown_options)
     options = build_options(method, preconditioner, tolerance, max_iterations, None, restart, damping, max_memory)
     options["update_tolerance"] = as_finite_float("update_tolerance", update_tolerance)
-    definition, b = matrix_definition(A, b, labels, outputs)
+    definition, b = matrix_definition(A, b, labels, inputs, outputs)
     return open_system(lambda A, b, x0: Live(InProcessBackend(A, b, x0, options, definition)), A, b, x0)
 
 
@@ -184,6 +188,7 @@ def network(
     max: LimitsLike = None,
     edge_names: NamesLike | None = None,
     labels: NamesLike | None = None,
+    inputs: Iterable[Input] | None = None,
     outputs: Iterable[Output] | None = None,
     method: Method = "hybrid",
     preconditioner: Preconditioner | None = None,
@@ -217,7 +222,7 @@ def network(
         Limits of the flows. ``limit=L`` means ``min=-L, max=L``. None, NaN and infinity mean no limit.
     edge_names : array_like of str, shape (m,), optional
         A unique name for each edge. Default is ``"0"``, ``"1"``, and so on.
-    labels, outputs, method, preconditioner, tolerance, update_tolerance, max_iterations, max_memory : optional
+    labels, inputs, outputs, method, preconditioner, tolerance, update_tolerance, max_iterations, max_memory : optional
         See :func:`weir.live`.
 
     Returns
@@ -244,6 +249,6 @@ def network(
     options = build_options(method, preconditioner, tolerance, max_iterations, None, None, None, max_memory)
     options["update_tolerance"] = as_finite_float("update_tolerance", update_tolerance)
     definition, b = edge_definition(
-        (from_, to), weight, b, ground, (shift, offset), (limit, min, max), edge_names, labels, outputs
+        (from_, to), weight, b, ground, (shift, offset), (limit, min, max), edge_names, labels, inputs, outputs
     )
     return Live(InProcessBackend(None, b, None, options, definition))

@@ -286,8 +286,8 @@ def ended_error(name: str, reason: str) -> SessionEnded:
 
 
 def network_replacement_error() -> InvalidSystem:
-    """Return the exception for a replacement, which would discard labels, edges and outputs."""
-    detail = "a system with labels, edges or outputs cannot be replaced as a whole"
+    """Return the exception for a replacement, which would discard labels, edges, inputs and outputs."""
+    detail = "a system with labels, edges, inputs or outputs cannot be replaced as a whole"
     return InvalidSystem(detail, "invalid_system", "open a new system, or change this one in smaller updates")
 
 

@@ -19,7 +19,7 @@ from __future__ import annotations
 
 import asyncio
 import threading
-from collections.abc import AsyncIterator, Callable, Coroutine, Generator
+from collections.abc import AsyncIterator, Callable, Coroutine, Generator, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial, wraps
 from types import TracebackType
@@ -120,6 +120,9 @@ class Live:
     add_edge = _async_method(weir.Live.add_edge)
     remove_edge = _async_method(weir.Live.remove_edge)
     set_edge = _async_method(weir.Live.set_edge)
+    set_inputs = _async_method(weir.Live.set_inputs)
+    add_inputs = _async_method(weir.Live.add_inputs)
+    remove_inputs = _async_method(weir.Live.remove_inputs)
     set_outputs = _async_method(weir.Live.set_outputs)
     set_limits = _async_method(weir.Live.set_limits)
     read_edges = _async_method(weir.Live.read_edges)
@@ -170,6 +173,14 @@ class Live:
     async def undetermined(self) -> tuple[weir.types.Undetermined, ...]:
         """See :attr:`weir.Live.undetermined`."""
         return await _threads.run(self._server, lambda: self._system.undetermined)
+
+    async def inputs(self) -> dict[str, weir.types.InputValue]:
+        """See :attr:`weir.Live.inputs`."""
+        return await _threads.run(self._server, lambda: self._system.inputs)
+
+    async def doubtful_inputs(self) -> int:
+        """See :attr:`weir.Live.doubtful_inputs`."""
+        return await _threads.run(self._server, lambda: self._system.doubtful_inputs)
 
     async def outputs(self, names: EdgesLike | None = None) -> weir.types.OutputValues:
         """Return a mapping of the listed :attr:`weir.Live.outputs`, or of all of them."""
@@ -236,9 +247,10 @@ class RemoteLive(Live):
     async def report(
         self,
         agent: str,
-        index: IndexLike,
-        value: DenseLike,
+        index: IndexLike | None = None,
+        value: DenseLike | None = None,
         *,
+        inputs: Mapping[str, float] | None = None,
         confidence: float = 1.0,
         sign: Signer | None = None,
         network_latency: float | None = None,
@@ -250,6 +262,7 @@ class RemoteLive(Live):
             agent,
             index,
             value,
+            inputs=inputs,
             confidence=confidence,
             sign=sign,
             network_latency=network_latency,

@@ -1,6 +1,7 @@
 """The types of results and options."""
 
 from weir._factorization.drop_ins import Inertia
+from weir._live.inputs import InputValue, Reporter
 from weir._live.network import Outputs
 from weir._live.outputs import OutputValue, OutputValues, Sensitivities
 from weir._live.states import State
@@ -16,6 +17,7 @@ __all__ = [
     "CaseResult",
     "Entries",
     "Inertia",
+    "InputValue",
     "Island",
     "Method",
     "Outputs",
@@ -24,6 +26,7 @@ __all__ = [
     "PageRank",
     "Patch",
     "Preconditioner",
+    "Reporter",
     "Sensitivities",
     "State",
     "TopRanks",

@@ -1,4 +1,4 @@
-"""Validation of labels, edges and outputs, and their conversion to the objects of the HTTP API."""
+"""Validation of labels, edges, inputs and outputs, and their conversion to the objects of the HTTP API."""
 
 from __future__ import annotations
 
@@ -9,6 +9,7 @@ import numpy as np
 
 from weir._arrays import DenseLike, MatrixLike, Vector, VectorLike, as_floats, is_complex
 from weir._errors import InvalidSystem
+from weir._live.inputs import Input, input_documents
 from weir._live.names import (
     EdgesLike,
     EndsLike,
@@ -28,26 +29,34 @@ from weir._live.outputs import Document, Output
 
 
 def complex_network_error() -> InvalidSystem:
-    detail = "a complex system cannot have labels, outputs or what-if queries"
+    detail = "a complex system cannot have labels, inputs, outputs or what-if queries"
     return InvalidSystem(detail, "invalid_system", "open an equivalent real system instead")
 
 
 def matrix_definition(
-    A: MatrixLike, b: VectorLike, labels: NamesLike | None, outputs: Iterable[Output] | None
+    A: MatrixLike,
+    b: VectorLike,
+    labels: NamesLike | None,
+    inputs: Iterable[Input] | None,
+    outputs: Iterable[Output] | None,
 ) -> tuple[Document | None, VectorLike]:
-    """Return the labels and outputs of a system that is given as a matrix, if it has any, and `b` in their order."""
-    if labels is None and outputs is None:
+    """Return the labels, inputs and outputs of a system that is given as a matrix, if any, and `b` in their order."""
+    if labels is None and inputs is None and outputs is None:
         return None, b
     if is_complex(A) or is_complex(b):
         raise complex_network_error()
-    definition = _names_and_outputs(labels, outputs)
+    definition = _named_parts(labels, inputs, outputs)
     return definition, aligned(b, definition.get("labels"), "b")
 
 
-def _names_and_outputs(labels: NamesLike | None, outputs: Iterable[Output] | None) -> Document:
+def _named_parts(
+    labels: NamesLike | None, inputs: Iterable[Input] | None, outputs: Iterable[Output] | None
+) -> Document:
     definition: Document = {} if labels is None else {"labels": as_names(labels, "labels")}
     if "" in definition.get("labels", ()):
         raise InvalidSystem("labels: expected names, found an empty string", "invalid_system")
+    if inputs is not None:
+        definition["inputs"] = input_documents(inputs, lambda: definition.get("labels"))
     return definition | {"outputs": [] if outputs is None else output_documents(outputs)}
 
 
@@ -60,10 +69,11 @@ def edge_definition(
     limits: tuple[LimitsLike, LimitsLike, LimitsLike],
     edge_names: NamesLike | None,
     labels: NamesLike | None,
+    inputs: Iterable[Input] | None,
     outputs: Iterable[Output] | None,
 ) -> tuple[Document, Vector]:
     """Return the definition and `b` for the arguments of :func:`weir.network`."""
-    definition = _names_and_outputs(labels, outputs)
+    definition = _named_parts(labels, inputs, outputs)
     vector = as_floats(aligned(b, definition.get("labels"), "b"), "b", 1).copy()
     edges = edge_columns(ends, weight, *sources, limits, edge_names)
     if not isinstance(ground, Mapping):

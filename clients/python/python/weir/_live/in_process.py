@@ -7,7 +7,7 @@ import threading
 import time
 from collections.abc import Callable, Generator
 from datetime import datetime, timezone
-from typing import Generic, TypeVar
+from typing import Any, Generic, TypeVar
 
 import numpy as np
 from scipy import sparse
@@ -17,6 +17,7 @@ from weir._arrays import Array, CompressedMatrix, Coords, IndexLike, Vector
 from weir._errors import Closed, SolveError, network_replacement_error, warn
 from weir._fork import reset_after_fork
 from weir._live import notebook
+from weir._live.inputs import InputTimes, InputValue
 from weir._live.names import EdgeId, Id, unknown_name
 from weir._live.outputs import Document, OutputValues, check_usable_despite
 from weir._live.states import State
@@ -96,9 +97,7 @@ class InProcessBackend:
         if A is None:
             self._solver = _native.Solver.from_edges(definition, b, options)
         else:
-            self._solver = _native.Solver(A, b, x0, options, is_live=True)
-            if definition is not None:
-                self._solver.set_network(definition)
+            self._solver = _native.Solver(A, b, x0, options, is_live=True, definition=definition)
 
         self._options = options
         self.regroup: Regroup = tuple
@@ -112,6 +111,7 @@ class InProcessBackend:
         self._solved_columns: frozenset[tuple[bool, bytes]] = frozenset()
 
         self.size = len(b)
+        self.input_times = InputTimes()
         self._updates = 0
         reset_after_fork(self)
 
@@ -121,12 +121,14 @@ class InProcessBackend:
             solver = self._open_solver()
             definition = solver.definition()
             b = solver.network_b()
-            A, b = self.read_system() if b is None else (None, b)
+            A, b = self._system(own_values=True) if b is None else (None, b)
             arguments = A, b, solver.iterate(), self._options, definition
-            return InProcessBackend, arguments, (solver.version, self._updates)
+            return InProcessBackend, arguments, (solver.version, self._updates, self.input_times)
 
-    def __setstate__(self, state: tuple[int, int]) -> None:
-        version, self._updates = state
+    def __setstate__(self, state: tuple[Any, ...]) -> None:
+        version, self._updates = state[:2]
+        if len(state) > 2:  # A pickle can be older than inputs.
+            self.input_times = state[2]
         self._open_solver().set_initial_version(version)
 
     def reset(self) -> None:
@@ -196,8 +198,11 @@ class InProcessBackend:
         return self._solver
 
     def read_system(self) -> tuple[sparse.csr_array, Vector]:
+        return self._system(own_values=False)
+
+    def _system(self, *, own_values: bool) -> tuple[sparse.csr_array, Vector]:
         with self.lock:
-            data, indices, pointers, b = self._open_solver().system()
+            data, indices, pointers, b = self._open_solver().system(own_values)
         return sparse.csr_array((data, indices, pointers), shape=(len(b), len(b))), b
 
     def matrix(self) -> CompressedMatrix:
@@ -316,12 +321,22 @@ class InProcessBackend:
 
     def edit(self, document: Document) -> None:
         with self.lock:
+            document = self.input_times.without_late(document)
             solver = self._begin_update()
             try:
-                solver.edit(document)
+                solver.edit({field: edits for field, edits in document.items() if field != "timestamp"})
             finally:
                 self.size = solver.order
+            self.input_times.record(document)
             self._updates += 1
+
+    def inputs(self) -> list[InputValue]:
+        with self.lock:
+            values = self._open_solver().inputs()
+            return [InputValue(name, value, self.input_times.time(name)) for name, value in values]
+
+    def doubtful_inputs(self) -> int:
+        return 0
 
     def outputs(self, ids: list[EdgeId] | None) -> OutputValues:
         with self.lock:

@@ -1,14 +1,15 @@
-"""The methods of a live system that deal with labels, edges and outputs."""
+"""The methods of a live system that deal with labels, edges, inputs and outputs."""
 
 from __future__ import annotations
 
-from collections.abc import Hashable, Iterable, Iterator
+from collections.abc import Hashable, Iterable, Iterator, Mapping
 from contextlib import AbstractContextManager
 from typing import TYPE_CHECKING, Any, Literal, Protocol, overload
 
 from weir._arrays import Array, DenseLike
 from weir._errors import InvalidOption, UnknownName
 from weir._live.definition import edge_columns, edge_updates, limit_documents, output_documents
+from weir._live.inputs import Input, InputValue, TimeLike, input_documents, input_values, time_field
 from weir._live.names import (
     EdgeId,
     EdgeLike,
@@ -56,10 +57,14 @@ class NetworkBackend(Protocol):
         """Return a context in which no node is added or removed."""
 
     def definition(self) -> Document:
-        """Return the ``labels``, ``edges`` and ``ground`` of the system, as far as it has them."""
+        """Return the ``labels``, ``edges``, ``ground`` and ``inputs`` of the system, as far as it has them."""
 
     def edit(self, document: Document) -> None:
         """Apply one update, which has the fields of a cost update, or else ``outputs``."""
+
+    def inputs(self) -> list[InputValue]: ...
+
+    def doubtful_inputs(self) -> int: ...
 
     def outputs(self, ids: list[EdgeId] | None) -> OutputValues:
         """Solve, and return the listed outputs or all of them."""
@@ -163,7 +168,7 @@ class NetworkMethods:
         Raises
         ------
         UnknownName, InvalidSystem
-            If a node does not exist, or an output or an agent's report uses it. Nothing is applied.
+            If a node does not exist, or an input, an output or an agent's report uses it. Nothing is applied.
         """
         self._network.edit({"remove_nodes": as_names(_node(label), "label")})
 
@@ -221,8 +226,8 @@ class NetworkMethods:
 
         Raises
         ------
-        UnknownName
-            If an edge does not exist. Nothing is applied.
+        UnknownName, InvalidSystem
+            If an edge does not exist, or an input uses it. Nothing is applied.
         """
         self._network.edit({"remove_edges": as_edge_ids(edge, "edge")})
 
@@ -264,8 +269,53 @@ class NetworkMethods:
         """Return the current edges by name. ``pandas.DataFrame(edges.values())`` converts them to a table.
 
         An edge that is out of service has weight 0, so read its weight before the outage to restore it later.
+        The weights are the edges' own, which inputs multiply.
         """
         return {edge.name: edge for edge in edge_rows(self._network.definition())}
+
+    @property
+    def inputs(self) -> dict[str, InputValue]:
+        """The value, time, state and reporters of each input, by name. Each access reads all of them."""
+        return {value.name: value for value in self._network.inputs()}
+
+    def set_inputs(self, values: Mapping[str, float], time: TimeLike | None = None) -> None:
+        """Set the values of inputs, in one atomic update. Repeating it changes nothing.
+
+        Parameters
+        ----------
+        values : mapping of str to float
+            The new value of each input.
+        time : datetime.datetime or float, optional
+            When the values were measured: with a time zone, or in seconds since the Unix epoch. A value is skipped if
+            any client has set its input with a later time. Without a time, every value is applied.
+
+        Raises
+        ------
+        WeirError
+            If an input does not exist or agents report it, or if `time` is more than five minutes ahead. Nothing is
+            applied.
+
+        Examples
+        --------
+        >>> import weir
+        >>> system = weir.live([[2]], [10], inputs=[weir.Input("load", b={0: -1})])
+        >>> system.set_inputs({"load": 4})
+        >>> system.x.round(6)
+        array([3.])
+        """
+        update = {"inputs": input_values(values)} | time_field(time)
+        if update["inputs"]:
+            self._network.edit(update)
+
+    def add_inputs(self, inputs: Input | Iterable[Input]) -> None:
+        """Define inputs, in one atomic update. One with an existing name replaces that definition."""
+        if documents := input_documents(inputs, lambda: self.labels):
+            self._network.edit({"add_inputs": documents})
+
+    def remove_inputs(self, names: NamesLike) -> None:
+        """Remove inputs, in one atomic update. What depends on them returns to its own value."""
+        if listed := as_names(names, "names"):
+            self._network.edit({"remove_inputs": listed})
 
     def set_outputs(self, outputs: Iterable[Output]) -> None:
         """Replace all outputs that are not edges. Any real system can have outputs."""
@@ -354,7 +404,7 @@ class NetworkMethods:
         return WhatIfResults(raw, is_counted=selection == "limits")
 
     def sensitivities(self, output: EdgeLike, *, largest: int = 10) -> Sensitivities:
-        """Compute the derivatives of an output with respect to ``b``, and to the edges or else the entries of ``A``.
+        """Compute the derivatives of an output with respect to ``b``, the inputs, and the edges or entries of ``A``.
 
         Parameters
         ----------

@@ -10,7 +10,8 @@ import numpy as np
 
 from weir._arrays import Array, IndexLike
 from weir._errors import InvalidSystem
-from weir._live.names import EdgeId, has_labels
+from weir._live.inputs import Input, as_inputs
+from weir._live.names import EdgeId, as_edge_ids, as_ids, has_labels
 from weir._live.network import NetworkBackend
 from weir._live.outputs import Document, OutputValues
 from weir._live.system import Live
@@ -61,6 +62,15 @@ def integers_in(index: IndexLike) -> list[int]:
     return list(numbers.ravel().tolist())
 
 
+def checked_inputs(inputs: Input | Iterable[Input], nodes: AmbiguousNumbers, edges: AmbiguousNumbers) -> list[Input]:
+    """Return `inputs` as a list, unless one has an integer that could be a name or an index."""
+    listed = as_inputs(inputs)
+    for item in listed:
+        nodes.reject(as_ids(list(item.b.keys()), "b"))
+        edges.reject(as_edge_ids(item.edges, "edges"))
+    return listed
+
+
 class NumberedLive(Live):
     """A :class:`Live` network that rejects an integer which could be a name or an index."""
 
@@ -74,6 +84,9 @@ class NumberedLive(Live):
     def _indices(self, index: IndexLike, name: str) -> Array:
         self._nodes.reject(integers_in(index))
         return super()._indices(index, name)
+
+    def add_inputs(self, inputs: Input | Iterable[Input]) -> None:
+        super().add_inputs(checked_inputs(inputs, self._nodes, self._edges))
 
 
 class _CheckedNetwork:

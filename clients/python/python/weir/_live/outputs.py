@@ -178,13 +178,23 @@ class OutputValues(Mapping[str, OutputValue]):
     ----------
     version : int
         The version of the system.
+    doubtful_inputs : int
+        The number of inputs that are stale or lack a quorum.
     """
 
-    def __init__(self, values: Iterable[Document], version: int, device_names: Mapping[Any, str] | None = None) -> None:
+    def __init__(
+        self,
+        values: Iterable[Document],
+        version: int,
+        device_names: Mapping[Any, str] | None = None,
+        *,
+        doubtful_inputs: int = 0,
+    ) -> None:
         self._documents = list(values)
         self._values = {value["name"]: value for value in self._documents}
         self._device_names = device_names or {}
         self.version = version
+        self.doubtful_inputs = doubtful_inputs
 
     def _key(self, name: object) -> Any:
         name = by_name(name)
@@ -205,7 +215,8 @@ class OutputValues(Mapping[str, OutputValue]):
         return len(self._values)
 
     def __repr__(self) -> str:
-        return listing(f"weir.types.OutputValues of version {self.version}", self.values(), len(self))
+        doubts = f", doubtful inputs: {self.doubtful_inputs:,}" if self.doubtful_inputs else ""
+        return listing(f"weir.types.OutputValues of version {self.version}{doubts}", self.values(), len(self))
 
     def to_pandas(self) -> pandas.DataFrame:
         """Return a ``pandas.DataFrame`` with the attributes of the values as columns, indexed by name."""
@@ -284,21 +295,27 @@ class Sensitivities:
         Derivatives with respect to ``t`` when the weight and offset of an edge are scaled by ``1 + t``.
     entries : dict of tuple to float
         Derivatives with respect to stored entries ``(row, column)`` of ``A``. Empty for a system with edges.
+    inputs : dict of str to float
+        Derivatives with respect to the values of inputs.
     version : int
         The version of the system.
     device_names : dict of str to str
         In a grid, the ``name`` of each bus and branch that has one. It also serves as a key if it is unique.
+    doubtful_inputs : int
+        The number of inputs that are stale or lack a quorum.
     """
 
     output: OutputValue
     b: dict[Id, float]
     edges: dict[str, float]
     entries: dict[tuple[Id, Id], float]
+    inputs: dict[str, float]
     version: int
     device_names: dict[Id, str]
+    doubtful_inputs: int = 0
 
     def _rows(self) -> list[tuple[str, Any, float]]:
-        kinds = "b", "edges", "entries"
+        kinds = "b", "edges", "entries", "inputs"
         return [(kind, name, value) for kind in kinds for name, value in getattr(self, kind).items()]
 
     def __repr__(self) -> str:
@@ -326,7 +343,9 @@ def parse_sensitivities(result: Document) -> Sensitivities:
         b=_Largest(b, names),
         edges=_Largest(edges, names),
         entries=_Largest({(term["row"], term["col"]): term["derivative"] for term in result["entries"]}),
+        inputs=_Largest({term["input"]: term["derivative"] for term in result.get("inputs", ())}),
         version=result["system_version"],
+        doubtful_inputs=result.get("doubtful_inputs", 0),
     )
 
 

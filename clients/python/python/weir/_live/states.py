@@ -42,6 +42,8 @@ class State:
         Why this version cannot be solved, for example because it is singular. A later update may fix it.
     labels : tuple of str or None
         The label of each entry of `x`, if the system has labels.
+    doubtful_inputs : int
+        The number of inputs that are stale or lack a quorum.
     """
 
     x: Array
@@ -57,3 +59,4 @@ class State:
     strategy: str | None
     unsolvable_reason: str | None = None
     labels: tuple[str, ...] | None = None
+    doubtful_inputs: int = 0

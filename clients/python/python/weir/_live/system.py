@@ -117,6 +117,7 @@ class Snapshot(NamedTuple):
     error_bound_kind: str
     rounding_limited: bool
     undetermined: tuple[Undetermined, ...]
+    doubtful_inputs: int = 0
 
 
 class Backend(Protocol):
@@ -166,7 +167,7 @@ class Backend(Protocol):
         """Like `matrix`, for `b`."""
 
     def read_b(self) -> Vector:
-        """Return a copy of the current `b`, without the offsets of edges."""
+        """Return a copy of the current `b`, without the offsets of edges and without inputs."""
 
     def method(self) -> str: ...
 
@@ -361,8 +362,8 @@ class Live(NetworkMethods):
         Raises
         ------
         InvalidSystem, ServerError
-            If the new system is invalid or does not fit in a server's memory, or if the current one has labels, edges
-            or outputs. Nothing is changed.
+            If the new system is invalid or does not fit in a server's memory, or if the current one has labels, edges,
+            inputs or outputs. Nothing is changed.
         SolveError
             If the requested method does not suit `A`. Nothing is changed. In this process, a matrix of the same size
             may instead be accepted, as by :meth:`update`, and the next read then raises this error.
@@ -380,6 +381,8 @@ class Live(NetworkMethods):
 
     def read_system(self) -> tuple[sparse.csr_array, Array]:
         """Return copies of the current ``A`` and ``b``. On a server, they include the updates of all clients.
+
+        This is the system that ``x`` solves, with the effect of its inputs. :meth:`update` takes values without it.
 
         Returns
         -------
@@ -440,7 +443,7 @@ class Live(NetworkMethods):
 
     @property
     def b(self) -> Array:
-        """The current right-hand side, as a read-only array. In a network, it does not include shifts and offsets."""
+        """The current right-hand side, as a read-only array. It does not include inputs, shifts and offsets."""
         b = self._backend.read_b()
         b.setflags(write=False)
         return b
@@ -479,6 +482,11 @@ class Live(NetworkMethods):
     def undetermined(self) -> tuple[Undetermined, ...]:
         """Groups of unknowns that a singular matrix leaves undetermined. If there are any, :attr:`x` is not unique."""
         return self._backend.read().undetermined
+
+    @property
+    def doubtful_inputs(self) -> int:
+        """The number of :attr:`inputs` behind :attr:`x` that are stale or lack a quorum. Only a server has any."""
+        return self._backend.read().doubtful_inputs
 
     def solve(self, B: MatrixLike, transposed: bool = False, *, x0: DenseLike | None = None) -> Array:
         """Solve for other right-hand sides with the current ``A``, without changing ``b`` or ``x``.

@@ -12,6 +12,7 @@ from weir._arrays import DenseLike
 from weir._errors import InvalidOption, WeirError, error_from_problem, warn
 from weir._grid.actions import Action, DeviceMethods
 from weir._live.definition import edge_updates
+from weir._live.inputs import input_values
 from weir._live.names import (
     EdgeLike,
     EdgesLike,
@@ -74,6 +75,7 @@ class Case(DeviceMethods):
         self._edges: dict[Id, Document] = {}
         self._added: dict[tuple[Id, ...], float] = {}
         self._assigned: dict[tuple[Id, ...], float] = {}
+        self._inputs: dict[str, float] = {}
         self._actions: list[Action] = []
 
     def __repr__(self) -> str:
@@ -82,7 +84,7 @@ class Case(DeviceMethods):
 
     def _count(self) -> int:
         device_changes = sum(len(action.calls) for action in self._actions)
-        return device_changes + len(self._edges) + len(self._added) + len(self._assigned)
+        return device_changes + len(self._edges) + len(self._added) + len(self._assigned) + len(self._inputs)
 
     def _act(self, action: Action) -> Case:
         self._actions.append(action)
@@ -115,6 +117,11 @@ class Case(DeviceMethods):
             self._assigned[position] = new_value
         return self
 
+    def set_inputs(self, values: Mapping[str, float]) -> Case:
+        """Set the values of inputs, as :meth:`Live.set_inputs` does. This works even if agents report them."""
+        self._inputs |= input_values(values)
+        return self
+
     def _document(self) -> Document:
         if self._actions:
             hint = "use set_edge(edge, weight=0) for an outage, or open a grid with weir.from_pandapower"
@@ -123,6 +130,8 @@ class Case(DeviceMethods):
         document: Document = {} if self.name is None else {"name": self.name}
         if self._edges:
             document["edge_updates"] = list(self._edges.values())
+        if self._inputs:
+            document["inputs"] = dict(self._inputs)
 
         for position, value in self._added.items():
             field, keys = ("delta_costs", ["indices"]) if len(position) == 1 else ("delta_matrix", ["rows", "cols"])
@@ -329,6 +338,7 @@ class RawResults(NamedTuple):
     lost_load: Callable[[int], float] | None = None
     """That of one case of a grid. It is cheaper than `effects`."""
     device_names: Mapping[Any, str] | None = None
+    doubtful_inputs: int = 0
 
 
 def worst_of_both(losing: list[T], overloading: list[T], count: int) -> list[T]:
@@ -356,6 +366,8 @@ class WhatIfResults:
         The number of cases that have new or worse violations. None if the report is not ``"limits"``.
     with_islands, failed : int
         The numbers of cases that create islands, or failed.
+    doubtful_inputs : int
+        The number of inputs that are stale or lack a quorum.
     """
 
     def __init__(self, raw: RawResults, *, is_counted: bool) -> None:
@@ -364,6 +376,7 @@ class WhatIfResults:
         self.version = raw.version
         self.base_violations = raw.base_violations
         self.base_undetermined = raw.base_undetermined
+        self.doubtful_inputs = raw.doubtful_inputs
         self._grid_effects = raw.effects
         self._lost_load = raw.lost_load
         self._device_names = raw.device_names or {}
@@ -394,7 +407,9 @@ class WhatIfResults:
         result = self._case(index)
         islands = tuple(map(self._island, result.get("islands", ())))
         name, violations, island_count, method, error = self._summary(index, result)
-        outputs = ReportedValues(result.get("values", ()), self.version, self._device_names)
+        outputs = ReportedValues(
+            result.get("values", ()), self.version, self._device_names, doubtful_inputs=self.doubtful_inputs
+        )
         counts = None if violations is None else ViolationCounts(**result.get("violation_counts", {}))
         details = self._device_name(name), *self._effects(index, result)
         return CaseResult(name, outputs, violations, counts, islands, island_count, method, error, *details)
@@ -478,6 +493,8 @@ class WhatIfResults:
             counts += f"; {self.base_undetermined:,} limits not checked because of an island in the base case"
         if self.base_violations:
             counts += f"; violations without any case: {self.base_violations:,}"
+        if self.doubtful_inputs:
+            counts += f"; doubtful inputs: {self.doubtful_inputs:,}"
         return f"{len(self):,} cases: {counts}"
 
     def _shown(self) -> Sequence[CaseResult]:

@@ -17,6 +17,7 @@ from scipy import sparse
 from weir._arrays import Array, CompressedMatrix, Coords, DenseLike, IndexLike, Vector, is_explicit
 from weir._errors import InvalidSystem, SolveError, error_from_problem, warn
 from weir._live import notebook
+from weir._live.inputs import input_values
 from weir._live.names import Id, name_list
 from weir._live.outputs import Document
 from weir._live.system import INACCURATE, Entries, Live, Regroup, Snapshot, Verification, warn_about_block
@@ -34,8 +35,15 @@ from weir._remote.updates import last_per_group, merge_duplicates, sum_per_group
 from weir._solve import Undetermined, accuracy_warnings, as_finite_float
 
 MAX_ENTRIES_PER_REQUEST = 600
-STATE_HEADERS = ("weir-settled", "weir-system-version", "weir-settled-version", "weir-iteration", "weir-residual-norm")
-"""Two responses that agree in these headers have the same `x`."""
+STATE_HEADERS = (
+    "weir-settled",
+    "weir-system-version",
+    "weir-settled-version",
+    "weir-iteration",
+    "weir-residual-norm",
+    "weir-doubtful-inputs",
+)
+"""Two responses that agree in these headers have the same `Snapshot`."""
 
 
 class ServerInterface(Protocol):
@@ -59,7 +67,7 @@ class RemoteLive(Live):
 
     An unnamed system is *private*: its solution is cached until its next update, and if its session is lost or times
     out, it continues in a new one. It becomes shared when its :attr:`session_id` is read, or when it notices an update
-    by another client. A system with labels, edges or outputs is always shared.
+    by another client. A system with labels, edges, inputs or outputs is always shared.
 
     A forked process becomes another client of a shared system, and gets an independent copy of a private one.
     """
@@ -121,15 +129,16 @@ class RemoteLive(Live):
     def report(
         self,
         agent: str,
-        index: IndexLike,
-        value: DenseLike,
+        index: IndexLike | None = None,
+        value: DenseLike | None = None,
         *,
+        inputs: Mapping[str, float] | None = None,
         confidence: float = 1.0,
         sign: Signer | None = None,
         network_latency: float | None = None,
         time_to_live: float | None = None,
     ) -> None:
-        """Report an agent's values for entries of ``b``. The server sets each entry to the aggregate of all agents.
+        """Report an agent's values for inputs or entries of ``b``. The server sets each to the aggregate of all agents.
 
         Parameters
         ----------
@@ -137,6 +146,8 @@ class RemoteLive(Live):
             The name of the agent.
         index, value
             Entries of ``b`` and their values, as in :meth:`set`. They replace the agent's earlier values for them.
+        inputs : mapping of str to float, optional
+            The values of inputs, instead of those or in addition.
         confidence : float, optional
             The weight of the values in the ``"weighted_average"``, in [0, 1]. Default is 1.
         sign : callable, optional
@@ -149,21 +160,26 @@ class RemoteLive(Live):
 
         Notes
         -----
-        The system becomes shared. Until every agent has withdrawn, an update of a reported entry is rejected. Unlike
+        The system becomes shared. Until every agent has withdrawn, an update of what they report is rejected. Unlike
         an update, a report that the server loses in a failover is not replayed, so agents should report periodically.
         """
         if isinstance(index, tuple):
             raise IndexError("expected entries of b, found a tuple; agents cannot report entries of A")
         self._require_real("have agent reports")
 
-        coords, values = self._resolve_entries(index, value)
-        costs = dict(zip(coords[0].tolist(), values.tolist()))
+        costs = {}
+        if index is not None and value is not None:
+            coords, values = self._resolve_entries(index, value)
+            costs = dict(zip(coords[0].tolist(), values.tolist()))
+        elif index is not None or value is not None or inputs is None:
+            raise TypeError("report needs an index and a value, or inputs")
         confidence = as_finite_float("confidence", confidence)
         send_report(
             self._session,
             agent,
             costs,
             confidence,
+            inputs=None if inputs is None else input_values(inputs),
             sign=sign,
             network_latency=network_latency,
             time_to_live=time_to_live,
@@ -279,8 +295,8 @@ class RemoteBackend:
         return self._session.local_copy().b
 
     def read_b(self) -> Vector:
-        has_edges = self._session.synchronize()[0].get("network", {}).get("edges")
-        return np.array(self.network.definition()["vector"], float) if has_edges else self.read_system()[1]
+        has_network = "network" in self._session.synchronize()[0]
+        return np.array(self.network.definition()["vector"], float) if has_network else self.read_system()[1]
 
     def method(self) -> str:
         return self._session.synchronize()[0]["method"]
@@ -468,7 +484,10 @@ class RemoteBackend:
             for message in accuracy_warnings(undetermined, state.get("accuracy_warning")):
                 warn(message)
         x.setflags(write=False)
-        snapshot = Snapshot(x, *_error_bound(headers), "weir-rounding-limited" in headers, undetermined)
+        doubtful_inputs = int(headers.get("weir-doubtful-inputs", 0))
+        snapshot = Snapshot(
+            x, *_error_bound(headers), "weir-rounding-limited" in headers, undetermined, doubtful_inputs
+        )
         state_headers = [headers.get(name) for name in STATE_HEADERS]
         return _Response(update_count, state_headers, snapshot, float(headers["weir-residual-norm"]))
 

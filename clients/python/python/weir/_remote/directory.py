@@ -81,7 +81,7 @@ def create(
 def _encode_network(
     A: CompressedMatrix | None, b: Vector, x0: Vector | None, options: Options, definition: Document
 ) -> tuple[list[bytes], str]:
-    """Like `encode_system`, but as JSON, the only format that has labels, edges and outputs."""
+    """Like `encode_system`, but as JSON, the only format that has labels, edges, inputs and outputs."""
     request = definition | {"vector": b.tolist(), "options": options}
     if A is not None:
         A = check_structure(A, "A").tocsr()

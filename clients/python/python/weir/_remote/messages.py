@@ -96,6 +96,7 @@ class StateFrame(_StateFrame, total=False):
     converged: bool
     residual_is_bound: bool
     missed_feed_updates: bool
+    doubtful_inputs: int
     error_bound: ErrorBound
     strategy: Strategy
 
@@ -126,9 +127,13 @@ class SolutionFrame(_SolutionFrame, total=False):
     labels: list[str]
 
 
-class OutputsFrame(_Envelope):
+class _OutputsFrame(_Envelope):
     type: Literal["outputs"]
     outputs: list[Document]
+
+
+class OutputsFrame(_OutputsFrame, total=False):
+    doubtful_inputs: int
 
 
 class ErrorFrame(_Envelope):
@@ -241,6 +246,7 @@ class _SessionStatus(BasicStatus, MethodInUse):
 
 class SessionStatus(_SessionStatus, total=False):
     residual_norm: float
+    doubtful_inputs: int
     unsolvable_reason: str
     unsolvable_problem: Problem
     feeds: list[FeedStatus]

@@ -1,4 +1,4 @@
-"""Outputs, what-if queries, sensitivities and watches of a session on a server."""
+"""Inputs, outputs, what-if queries, sensitivities and watches of a session on a server."""
 
 from __future__ import annotations
 
@@ -10,13 +10,14 @@ from urllib.parse import quote
 import numpy as np
 
 from weir._arrays import Array
-from weir._errors import InvalidOption, ServerBusy, SolveError, error_from_problem, warn
+from weir._errors import InvalidOption, ServerBusy, SolveError, UnknownName, error_from_problem, warn
+from weir._live.inputs import InputValue, Reporter
 from weir._live.names import EdgeId, Id, name_list, unknown_name
 from weir._live.outputs import Document, OutputValues, check_usable_despite
 from weir._live.what_if import RawResults
 from weir._remote.feeds import missed_updates_error
 from weir._remote.http import ConnectionLost
-from weir._remote.messages import Frame
+from weir._remote.messages import Frame, parse_time
 from weir._remote.session import WAIT_MS, Session
 from weir._remote.streams import MAX_INDEX_LIST_LENGTH, FrameStream
 
@@ -43,6 +44,28 @@ class RemoteNetwork:
     def edit(self, document: Document) -> None:
         self._session.edit_network(document)
 
+    def inputs(self) -> list[InputValue]:
+        result = self._session.execute(
+            lambda session, version: self._session.server.request_json(
+                "GET", f"sessions/{session}/inputs?at_least={version}"
+            )
+        )
+        return list(map(_input_value, result["inputs"]))
+
+    def has_input(self, name: str) -> bool:
+        def request(session: str, version: int) -> None:
+            target = f"sessions/{session}/inputs?at_least={version}&names={name_list([name])}"
+            self._session.server.request_json("GET", target)
+
+        try:
+            self._session.execute(request)
+        except UnknownName:
+            return False
+        return True
+
+    def doubtful_inputs(self) -> int:
+        return self._session.synchronize()[0].get("doubtful_inputs", 0)
+
     def outputs(self, ids: list[EdgeId] | None) -> OutputValues:
         if ids and any(isinstance(output, tuple) for output in ids):
             # A URL cannot hold a pair, but the report of an empty case can.
@@ -51,7 +74,7 @@ class RemoteNetwork:
         names = [output for output in ids or () if isinstance(output, str) and output]
         if names and names == ids and len(listed := name_list(names)) <= MAX_INDEX_LIST_LENGTH:
             result = self._solved_outputs(f"&names={listed}")
-            return OutputValues(result["outputs"], result["system_version"])
+            return _output_values(result["outputs"], result)
 
         result = self._solved_outputs("")
         values = result["outputs"]
@@ -63,7 +86,7 @@ class RemoteNetwork:
                     raise unknown_name("an edge or output", missing[0], by_name)
                 raise InvalidOption(f"expected an index less than {len(values)}, found {missing[0]}", "invalid_request")
             values = [known[output] for output in ids]
-        return OutputValues(values, result["system_version"])
+        return _output_values(values, result)
 
     def _solved_outputs(self, selection: str) -> Document:
         """Return the outputs once the system is solved, apart from its unbalanced islands."""
@@ -125,6 +148,16 @@ class RemoteNetwork:
         return RemoteWatch(self._session, self, names, dead_band)
 
 
+def _input_value(listed: Document) -> InputValue:
+    time = parse_time(listed["time"]) if "time" in listed else None
+    reporters = tuple(Reporter(agent["node_id"], agent["value"], agent["silent"]) for agent in listed["reporters"])
+    return InputValue(listed["name"], listed["value"], time, listed["state"], reporters)
+
+
+def _output_values(values: list[Document], response: Document) -> OutputValues:
+    return OutputValues(values, response["system_version"], doubtful_inputs=response.get("doubtful_inputs", 0))
+
+
 def parse_what_if(lines: list[bytes]) -> RawResults:
     """Parse the first and last lines of a response. Raise :class:`ConnectionLost` if it is incomplete."""
     try:
@@ -137,7 +170,8 @@ def parse_what_if(lines: list[bytes]) -> RawResults:
     version = first["system_version"]
     violations = first["base_violations"]
     undetermined = first["base_undetermined"]
-    return RawResults(version, violations, last, lambda index: json.loads(lines[index + 1]), undetermined)
+    results = RawResults(version, violations, last, lambda index: json.loads(lines[index + 1]), undetermined)
+    return results._replace(doubtful_inputs=first.get("doubtful_inputs", 0))
 
 
 class RemoteWatch(FrameStream[OutputValues]):
@@ -156,6 +190,7 @@ class RemoteWatch(FrameStream[OutputValues]):
         self._is_new_connection = True
         self._pause_reason: str | None = None
         self._version = 0
+        self._doubtful_inputs = 0
         self._listed: list[Document] | None = None
         """The values of `names` that the consumer has not taken."""
 
@@ -181,6 +216,7 @@ class RemoteWatch(FrameStream[OutputValues]):
             else:
                 self._record_changes(frame["outputs"])
             self._version = frame["system_version"]
+            self._doubtful_inputs = frame.get("doubtful_inputs", 0)
             self._is_new_connection = False
 
     def _record_changes(self, values: list[Document]) -> None:
@@ -213,7 +249,7 @@ class RemoteWatch(FrameStream[OutputValues]):
 
         if listed := self._listed:
             self._listed = None
-            return OutputValues(listed, self._version)
+            return OutputValues(listed, self._version, doubtful_inputs=self._doubtful_inputs)
         if past := self._past_violations:
             self._past_violations = {}
             return self._take_changes(past, self._past_version)
@@ -233,4 +269,6 @@ class RemoteWatch(FrameStream[OutputValues]):
 
         is_first = not self._has_started
         self._has_started = True
-        return OutputValues(changed, version) if changed or is_first else None
+        if not (changed or is_first):
+            return None
+        return OutputValues(changed, version, doubtful_inputs=self._doubtful_inputs)

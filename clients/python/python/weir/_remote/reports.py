@@ -1,4 +1,4 @@
-"""Agents: their membership, and their values for entries of `b`, which the server aggregates."""
+"""Agents: their membership, and their values for inputs and entries of `b`, which the server aggregates."""
 
 from __future__ import annotations
 
@@ -134,6 +134,7 @@ def send_report(
     confidence: float,
     *,
     sign: Signer | None,
+    inputs: dict[str, float] | None = None,
     withdraw: bool = False,
     network_latency: float | None = None,
     time_to_live: float | None = None,
@@ -157,15 +158,18 @@ def send_report(
             "time_to_live_ms": time_to_live_ms,
             "local_costs": {"indices": list(costs), "values": list(costs.values())},
         }
+        if inputs:
+            report["inputs"] = inputs
 
         def send(internal_id: str, version: int) -> None:
             if sign is not None:
-                flags = withdraw | (time_to_live_ms is not None) << 1
+                flags = withdraw | (time_to_live_ms is not None) << 1 | bool(inputs) << 2
                 head = struct.pack("<qdB", microseconds, confidence, flags)
                 if time_to_live_ms is not None:
                     head += struct.pack("<q", time_to_live_ms)
                 head += struct.pack("<I", len(costs))
-                message = b"weir cost report 1" + _id_bytes(internal_id) + head + _signed_costs(costs) + agent.encode()
+                values = _signed_costs(costs) + (_signed_inputs(inputs) if inputs else b"")
+                message = b"weir cost report 1" + _id_bytes(internal_id) + head + values + agent.encode()
                 report["signature"] = sign(message).hex()
             session.server.request_json("POST", f"sessions/{internal_id}/costs?at_least={version}", report)
 
@@ -177,6 +181,12 @@ def _signed_costs(costs: dict[Id, float]) -> bytes:
     labels = [unknown.encode() for unknown in costs if isinstance(unknown, str)]
     numbers = struct.pack(f"<{len(costs)}I{len(costs)}d", *indices, *costs.values())
     return numbers + b"".join(struct.pack("<I", len(label)) + label for label in labels)
+
+
+def _signed_inputs(inputs: dict[str, float]) -> bytes:
+    items = sorted((name.encode(), value) for name, value in inputs.items())
+    encoded = (struct.pack("<I", len(name)) + name + struct.pack("<d", value) for name, value in items)
+    return struct.pack("<I", len(items)) + b"".join(encoded)
 
 
 def _id_bytes(internal_id: str) -> bytes:

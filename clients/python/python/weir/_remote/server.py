@@ -9,6 +9,7 @@ from weir._arrays import DenseLike, MatrixLike, VectorLike, is_complex
 from weir._errors import InvalidOption, PermissionDenied, QuotaExceeded, ServerBusy, ServerError
 from weir._live.complex import open_system, solve_system
 from weir._live.definition import edge_definition, matrix_definition
+from weir._live.inputs import Input, as_quorum
 from weir._live.names import EndsLike, GroundLike, LimitsLike, NamesLike
 from weir._live.outputs import Output
 from weir._remote.backend import RemoteLive
@@ -75,10 +76,12 @@ class Server(Client):
         *,
         x0: VectorLike | None = None,
         labels: NamesLike | None = None,
+        inputs: Iterable[Input] | None = None,
         outputs: Iterable[Output] | None = None,
         name: str | None = None,
         feeds: str | Iterable[str] = (),
         aggregation: Aggregation | None = None,
+        min_reporters: int | None = None,
         agent_time_to_live: float | None = None,
         certified: bool = False,
         method: Method = "hybrid",
@@ -104,6 +107,9 @@ class Server(Client):
             Names of up to 8 feeds whose later updates the system applies; see :meth:`feed`. The system is then shared.
         aggregation : {"weighted_average", "sum", "median", "trimmed_mean", "last"}, optional
             How the values of :meth:`RemoteLive.report` are combined. Default is ``"median"``.
+        min_reporters : int, optional
+            How many active agents must report an input or an entry of ``b`` before it follows them. By default, the
+            quorum follows from the agents that it has had.
         agent_time_to_live : float, optional
             Seconds of silence after which an agent expires and its values are withdrawn. By default, none expires.
         certified : bool, optional
@@ -119,11 +125,11 @@ class Server(Client):
         reject_unknown_options(self.live, unknown_options)
         options = build_options(method, preconditioner, tolerance, max_iterations, None, restart, damping, max_memory)
         options["update_tolerance"] = as_finite_float("update_tolerance", update_tolerance)
-        shared = _sharing_options(feeds, aggregation, agent_time_to_live, certified)
+        shared = _sharing_options(feeds, aggregation, min_reporters, agent_time_to_live, certified)
         if (name is not None or shared) and (is_complex(A) or is_complex(b)):
             detail = "a complex system cannot be shared or certified, because the server stores only its real form"
             raise InvalidOption(detail, "invalid_request", "omit name, feeds, aggregation and certified")
-        definition, b = matrix_definition(A, b, labels, outputs)
+        definition, b = matrix_definition(A, b, labels, inputs, outputs)
         return open_system(lambda A, b, x0: create(self, name, A, b, x0, options | shared, definition), A, b, x0)
 
     def network(
@@ -141,10 +147,12 @@ class Server(Client):
         max: LimitsLike = None,
         edge_names: NamesLike | None = None,
         labels: NamesLike | None = None,
+        inputs: Iterable[Input] | None = None,
         outputs: Iterable[Output] | None = None,
         name: str | None = None,
         feeds: str | Iterable[str] = (),
         aggregation: Aggregation | None = None,
+        min_reporters: int | None = None,
         agent_time_to_live: float | None = None,
         certified: bool = False,
         method: Method = "hybrid",
@@ -161,7 +169,7 @@ class Server(Client):
         options["update_tolerance"] = as_finite_float("update_tolerance", update_tolerance)
 
         definition, b = edge_definition(
-            (from_, to), weight, b, ground, (shift, offset), (limit, min, max), edge_names, labels, outputs
+            (from_, to), weight, b, ground, (shift, offset), (limit, min, max), edge_names, labels, inputs, outputs
         )
         return create(
             self,
@@ -169,7 +177,7 @@ class Server(Client):
             None,
             b,
             None,
-            options | _sharing_options(feeds, aggregation, agent_time_to_live, certified),
+            options | _sharing_options(feeds, aggregation, min_reporters, agent_time_to_live, certified),
             definition,
         )
 
@@ -235,11 +243,17 @@ class Server(Client):
 
 
 def _sharing_options(
-    feeds: str | Iterable[str], aggregation: Aggregation | None, agent_time_to_live: float | None, certified: bool
+    feeds: str | Iterable[str],
+    aggregation: Aggregation | None,
+    min_reporters: int | None,
+    agent_time_to_live: float | None,
+    certified: bool,
 ) -> Options:
     followed = [feeds] if isinstance(feeds, str) else list(feeds)
     options: Options = {"feeds": followed, "cost_aggregation": aggregation, "swarm_enabled": bool(certified)}
     options = {option: value for option, value in options.items() if value}
+    if min_reporters is not None:
+        options["min_reporters"] = as_quorum(min_reporters)
     if agent_time_to_live is not None:
         options["agent_time_to_live_ms"] = to_milliseconds("agent_time_to_live", agent_time_to_live)
     return options

@@ -9,7 +9,7 @@ Connections can fail, servers can restart, and sessions can be lost. The client 
 - A *private* session that was lost or has timed out is reopened from the local copy of the system.
 
 A session is private if it has no name, this client created it, and no other client is known to use it. Any other
-session is *shared*, and is never reopened. So is one with labels, edges or outputs, which the local copy lacks.
+session is *shared*, and is never reopened. So is one with labels, edges, inputs or outputs, which the copy lacks.
 
 The local copy is a cache of one version. Every update increments the version, so the copy is current as long as each
 acknowledgement advances the version by one. Otherwise it is discarded, and downloaded when it is needed again. Each
@@ -89,7 +89,7 @@ class Session:
     is_shared : bool
         Whether other clients may use the session.
     has_network : bool
-        Whether the system had labels, edges or outputs when that was last known.
+        Whether the system had labels, edges, inputs or outputs when that was last known.
     end : SessionEnded or None
         The error of all further operations, once the session is known to have ended.
     on_close : set of callable
@@ -188,7 +188,7 @@ class Session:
     def edit_network(self, document: Document) -> None:
         """Apply an update that may refer to names. The local copy cannot follow it."""
         with self.lock:
-            if "outputs" in document:
+            if document.keys() & {"outputs", "add_inputs"}:
                 self.share()
             self._apply(lambda _: (Update({}, document), None))
             self.has_network = True
@@ -335,12 +335,21 @@ class Session:
             return A, b, int(arrays["system_version"])
 
     def download_definition(self, session: str, version: int) -> Document:
-        """Return the system with its labels, edges and outputs. An action for `execute`."""
+        """Return the system with its labels, edges, inputs and outputs. An action for `execute`."""
         definition: Document = self.server.request_json("GET", f"sessions/{session}/system?at_least={version}")
         return definition
 
+    def _download_own_values(self, session: str, version: int) -> tuple[sparse.csr_array, Vector, int]:
+        """Like `download`, but without what inputs add to a system that has no edges."""
+        definition = self.download_definition(session, version)
+        b = np.array(definition["vector"], float)
+        data = definition["matrix"]["data"]
+        arrays = np.array(data["values"], float), data["col_indices"], data["row_pointers"]
+        return sparse.csr_array(arrays, shape=(len(b), len(b))), b, definition["system_version"]
+
     def _download_copy(self, session: str, version: int) -> LocalCopy:
-        A, b, self._copy_version = self.download(session, version)
+        download = self._download_own_values if self.has_network else self.download
+        A, b, self._copy_version = download(session, version)
         # One statement, so that Ctrl-C cannot separate the assignments.
         self._copy, self.size = LocalCopy(A, b), len(b)
         return self._copy

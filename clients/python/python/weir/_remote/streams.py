@@ -46,6 +46,7 @@ def parse_state(frame: StateFrame, x: Vector, labels: tuple[str, ...] | None = N
         error_bound_kind=bound["kind"],
         strategy=frame.get("strategy", {}).get("name"),
         labels=labels,
+        doubtful_inputs=frame.get("doubtful_inputs", 0),
     )
 
 

@@ -41,7 +41,8 @@ class Update:
     def count(self) -> int:
         """The number of edits."""
         if self.document is not None:
-            return sum(map(len, self.document.values())) or 1  # Removing all outputs is an edit too.
+            edits = (items for field, items in self.document.items() if field != "timestamp")
+            return sum(map(len, edits)) or 1  # Removing all outputs is an edit too.
         return sum(len(array) for name, array in self.arrays.items() if name.endswith("_values"))
 
     @property
