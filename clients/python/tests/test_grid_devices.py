@@ -367,10 +367,6 @@ def test_reopened_grid_does_not_repeat_a_change(shared_server: SharedServer, sub
     weir.from_pandapower(substation, server=server, name="grid").set_power("load 0", 150)
 
     grid = weir.from_pandapower(substation, server=server, name="grid")
-    with pytest.raises(weir.errors.InvalidSystem):
-        grid.set_power("load 0", 150)
-
-    grid.update(substation)
     assert grid.set_power("load 0", 150).outputs["Double"].value == pytest.approx(150)
 
 

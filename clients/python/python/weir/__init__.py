@@ -48,7 +48,7 @@ if not _IS_COMMAND:
     from weir._factorization.batch import solve_batch
     from weir._factorization.cholesky import Cholesky, cholesky
     from weir._factorization.drop_ins import Factorization, factorized, slogdet, splu, spsolve
-    from weir._grid.grid import from_pandapower
+    from weir._grid.opening import from_pandapower
     from weir._live.inputs import Input
     from weir._live.outputs import Edge, Output, Watch
     from weir._live.system import Live

@@ -4,6 +4,9 @@
 like. It determines which devices have a `supply`, and a `topology` with a `table` of nodes and edges. Every change,
 whether live or in a case, is sent as the difference of two tables. `plans` skips that for most outages of one branch.
 
-`grid` is the public interface. `screening` adds to the results of what-if cases, `envelope` finds the worst loadings,
-and `results` presents them.
+The solver has that table as a `model`, in which powers and branch switches are inputs with their `input_names`. Their
+values are `readings`. `sharing` has the model for a server, where other clients set them too.
+
+`opening`, `grid` and `remote` are the public interface. `screening` adds to the results of what-if cases, `envelope`
+finds the worst loadings, and `results` presents them.
 """

@@ -9,6 +9,7 @@ from weir._arrays import DenseLike
 from weir._errors import InvalidOption
 from weir._grid.devices import DevicesLike, Slack, is_device_pair
 from weir._grid.state import State
+from weir._live.inputs import TimeLike
 from weir._live.names import aligned, as_list, per_item, reject_mapping
 
 Self = TypeVar("Self", bound="DeviceMethods")
@@ -20,6 +21,7 @@ class Action(NamedTuple):
     method: Callable[..., None]
     calls: list[tuple[Any, ...]]
     slack: Slack = "single"
+    time: TimeLike | None = None
 
 
 def as_devices(items: Any) -> list[Any]:
@@ -55,22 +57,29 @@ class DeviceMethods:
         """Put devices in service, with all of their circuits. Their switches do not change."""
         return self._act(Action(State.restore, [(device,) for device in as_devices(devices)]))
 
-    def open_switch(self: Self, switches: DevicesLike, *, slack: Slack = "single") -> Self:
-        """Open switches or bus couplers. `slack` replaces what they cut off, as in :meth:`outage`."""
+    def open_switch(
+        self: Self, switches: DevicesLike, *, slack: Slack = "single", time: TimeLike | None = None
+    ) -> Self:
+        """Open switches or bus couplers.
+
+        `slack` replaces what they cut off, as in :meth:`outage`. `time` is as in :meth:`set_power`.
+        """
         calls = [(switch, False) for switch in as_devices(switches)]
-        return self._act(Action(State.set_switch, calls, _as_slack(slack)))
+        return self._act(Action(State.set_switch, calls, _as_slack(slack), time))
 
-    def close_switch(self: Self, switches: DevicesLike) -> Self:
-        """Close switches or bus couplers."""
-        return self._act(Action(State.set_switch, [(switch, True) for switch in as_devices(switches)]))
+    def close_switch(self: Self, switches: DevicesLike, *, time: TimeLike | None = None) -> Self:
+        """Close switches or bus couplers. `time` is as in :meth:`set_power`."""
+        return self._act(Action(State.set_switch, [(switch, True) for switch in as_devices(switches)], time=time))
 
-    def set_power(self: Self, devices: DevicesLike, p_mw: DenseLike) -> Self:
+    def set_power(self: Self, devices: DevicesLike, p_mw: DenseLike, *, time: TimeLike | None = None) -> Self:
         """Set ``p_mw`` of loads, generators, static generators, storage units or HVDC links (``dcline``).
 
         pandapower's sign, scaling and losses apply. Power limits are not enforced. A device's share of a distributed
         outage is added to this value, until the lost devices are supplied again.
+
+        `time` is when the values were measured, as in :meth:`Live.set_inputs`. Only devices that are inputs accept it.
         """
-        return self._act(Action(State.set_power, _with_values(devices, p_mw, "p_mw")))
+        return self._act(Action(State.set_power, _with_values(devices, p_mw, "p_mw"), time=time))
 
     def set_tap(self: Self, transformers: DevicesLike, tap_pos: DenseLike) -> Self:
         """Set ``tap_pos`` of phase shifters or other transformers, within their ``tap_min`` and ``tap_max``.

@@ -7,11 +7,9 @@ from typing import NamedTuple
 
 import numpy as np
 
-from weir._api import network
 from weir._arrays import Array, Vector
 from weir._grid.table import Flows, Table, difference
 from weir._grid.topology import Topology
-from weir._live.network import NetworkBackend
 from weir._live.outputs import Document
 
 
@@ -49,21 +47,6 @@ class ContingencyLimits:
             contingency = base.contingency_table().limits
             is_between = _is_outside(flows, normal) != _is_outside(flows, contingency)
             self.table = base.table._replace(limits=np.where(is_between, normal, contingency))
-
-    def open(self, original: NetworkBackend) -> NetworkBackend:
-        """Return the network of `table`, which is the `original` one unless the limits differ."""
-        if not self.differ:
-            return original
-
-        copy = self.table.open(network)._network
-        definition = original.definition()
-        outputs = [
-            output | {"indices": [definition["labels"][index] for index in output["indices"]]}
-            for output in definition.get("outputs", ())
-        ]
-        if outputs:
-            copy.edit({"outputs": outputs})
-        return copy
 
     def changes(self, case: Table) -> tuple[Array, Vector] | None:
         """Return the rows and the values of the limits in which a `case` differs from `table`, if any."""

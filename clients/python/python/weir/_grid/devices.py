@@ -22,6 +22,7 @@ from weir._grid.columns import (
     read_injections,
     read_switches,
 )
+from weir._grid.input_names import InputNames
 from weir._grid.parameters import UNSUPPORTED, branch_parameters
 from weir._grid.validation import ASYMMETRIC, listing, reject, validate
 from weir._live.names import Converted, unknown_name
@@ -130,6 +131,10 @@ class Devices:
             if device in names:
                 names[edge] = names[device] + edge.removeprefix(device)
         return names
+
+    @cached_property
+    def inputs(self) -> InputNames:
+        return InputNames(self.injections, self.switches, self.edges, self.given_names)
 
     @cached_property
     def _by_name(self) -> dict[str, list[str]]:

@@ -3,38 +3,39 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
+from dataclasses import replace
+from functools import cached_property
 from importlib import import_module
 from typing import TYPE_CHECKING, Any, cast
 
 import numpy as np
 
-from weir._api import network
-from weir._arrays import Array, DenseLike, IndexLike, Vector, VectorLike
-from weir._errors import InvalidOption, InvalidSystem, warn
+from weir._arrays import Array, DenseLike, IndexLike, Vector, VectorLike, as_vector
+from weir._errors import InvalidOption, warn
 from weir._grid import envelope, plans
 from weir._grid.actions import Action, DeviceMethods, as_devices
 from weir._grid.balances import Selection
 from weir._grid.devices import BRANCHES, TABLES, Devices, DevicesLike, Slack, is_device_pair
 from weir._grid.islands import island_outputs
+from weir._grid.model import Model, follow, model_with_inputs, model_without_inputs
 from weir._grid.names import ByDevice, bus_numbers
 from weir._grid.plans import CaseLike, CasesLike, as_case, as_cases
 from weir._grid.profiles import read_profiles
+from weir._grid.readings import as_actions, as_readings, unordered_change_error, with_readings
 from weir._grid.results import Branches, CaseNames, LoadingSeries, compare_with_ac, largest_losses, to_net
 from weir._grid.screening import Screening
 from weir._grid.state import State
-from weir._grid.table import Flows, Table, difference
+from weir._grid.table import Flows, difference
 from weir._grid.topology import Topology
 from weir._grid.validation import listing
-from weir._live.definition import output_documents
 from weir._live.in_process import InProcessBackend
-from weir._live.names import EdgeId, aligned, as_list, has_labels, per_item, unknown_name
+from weir._live.inputs import TimeLike, input_values, time_field
+from weir._live.names import EdgeId, aligned, has_labels, per_item, unknown_name
 from weir._live.network import NetworkBackend
 from weir._live.numbered import AmbiguousNumbers, integers_in
-from weir._live.outputs import Document, OutputValues, title
+from weir._live.outputs import Document, Edge, OutputValues, edge_rows, title
 from weir._live.system import Live
 from weir._live.what_if import Case, Report, WhatIfResults, as_count, report_document, worst_of_both
-from weir._remote.backend import RemoteLive
-from weir._remote.server import Server
 
 if TYPE_CHECKING:
     import pandas  # type: ignore[import, unused-ignore]
@@ -42,44 +43,6 @@ if TYPE_CHECKING:
 
 VALUES_PER_CHUNK = 1 << 21
 """Limits the number of steps times branches that are screened together."""
-
-
-def from_pandapower(net: pandapowerNet, *, server: Server | None = None, **options: Any) -> Grid:
-    """Open the DC model of a pandapower grid, the one that ``pandapower.rundcpp`` solves.
-
-    The DC model tells nothing about voltage magnitudes, reactive power or losses; see :meth:`Grid.check_ac`.
-
-    Parameters
-    ----------
-    net : pandapower.pandapowerNet
-        The grid, which is copied.
-    server : Server, optional
-        Where to open the grid, which is then also a :class:`RemoteLive`. By default it is solved in this process.
-    **options
-        Other arguments of :func:`weir.network` or :meth:`Server.network`.
-
-    Raises
-    ------
-    TypeError
-        If `net` is not a pandapower grid.
-    InvalidSystem
-        If it has invalid data or no slack, or has DC buses, converters, series compensators (``tcsc``) or
-        controllers other than those of taps in service.
-    """
-    topology = Topology(State(Devices(net)))
-    if options.get("outputs") is not None:
-        options["outputs"] = as_list(options["outputs"])  # An iterator can be read only once.
-        numbers = bus_numbers(topology, topology.table.labels)
-        for output in output_documents(options["outputs"]):
-            numbers.reject(output["indices"])
-
-    grid = cast(Grid, topology.table.open(network if server is None else server.network, **options))
-    grid.__class__ = Grid if server is None else RemoteGrid
-
-    grid._topology = topology
-    grid._known_version = 0
-    grid._is_foreign = grid.version > 0 and bool(difference(grid._read_table(), topology.table))
-    return grid
 
 
 class Grid(DeviceMethods, Live):
@@ -101,17 +64,24 @@ class Grid(DeviceMethods, Live):
 
     ``outputs`` and the report of a case can also name a bus coupler, whose flow is positive from its ``bus``, or any
     injection, such as an external grid. It has pandapower's sign, and that of an HVDC link is ``p_from_mw``.
+
+    Each load, generator, static generator, storage unit and branch switch is one of the :attr:`Live.inputs`. It has
+    the ``name`` of its device if no other input has that, and otherwise a name such as ``"load 3"``. Its value is
+    ``p_mw``, or 1 for a closed switch and 0 for an open one. ``b`` and the weights of a grid include its inputs.
     """
 
     _PUBLIC_NAME = "weir.grids.Grid"
 
     _topology: Topology
     _known_version: int
-    """The version of the system that `_topology` describes. One statement sets both, so Ctrl-C cannot split them."""
-    _is_foreign: bool
-    """Whether the session had been changed before it was opened, so that the state of its devices is unknown."""
+    """The version that `_topology` and `_model` describe. One statement sets all, so Ctrl-C cannot split them."""
     _bus_numbers: AmbiguousNumbers | None = None
     """Computed when an integer is first used after a change of the topology."""
+
+    @cached_property
+    def _model(self) -> Model:
+        """What the solver has. Only a grid that was pickled before grids had inputs uses this default."""
+        return model_without_inputs(self._topology)
 
     @property
     def _network(self) -> NetworkBackend:
@@ -138,43 +108,114 @@ class Grid(DeviceMethods, Live):
     def _current(self) -> Topology:
         """Return the topology, with the edits that were made without it, possibly by other clients."""
         with self._backend.lock:
-            if self._is_foreign:
-                hint = "call update(net) with the current net, or use server.open(name) without devices"
-                raise InvalidSystem("the session already existed, and differs from the net", "invalid_system", hint)
-
             version = self.version
             if version != self._known_version:
-                topology = self._topology.with_values(self._read_table())
-                self._topology, self._known_version = topology, version
+                topology, model = self._follow(self._read_model())
+                self._bus_numbers = None
+                self._topology, self._model, self._known_version = topology, model, version
             return self._topology
 
-    def _read_table(self) -> Table:
-        return Table.parse(self._backend.network.definition(), self.b)
+    def _model_of(self, topology: Topology) -> Model:
+        return model_with_inputs(topology)
+
+    def _follow(self, actual: Model) -> tuple[Topology, Model]:
+        return follow(self._topology, actual, model_with_inputs if actual.terms else model_without_inputs)
+
+    def _read_model(self) -> Model:
+        return self._parse(self._backend.network.definition())
+
+    def _parse(self, definition: Document) -> Model:
+        b = np.array(definition["vector"], float) if "vector" in definition else self._backend.read_b()
+        return Model.parse(definition, b)
 
     def _act(self, action: Action) -> Grid:
-        with self._backend.lock:
-            old = self._current()
-            new = Topology(plans.changed(old.state, [action]))
-            self._move(old.table, new)
-        _warn_of_lost_supply(old, new)
+        self._apply([action], time_field(action.time))
         return self
+
+    def set_inputs(self, values: Mapping[str, float], time: TimeLike | None = None) -> None:
+        """Set powers and switches by the names of their inputs, in one atomic update."""
+        self._apply(as_actions(self._topology.state.devices, input_values(values)), time_field(time))
+
+    def _apply(self, actions: list[Action], timestamp: Document) -> None:
+        """Apply changes of devices. `timestamp` is empty, or has that field of an update."""
+        with self._backend.lock:
+            devices = self._topology.state.devices
+            readings = as_readings(devices, actions)
+            if timestamp:
+                if readings is None:
+                    raise unordered_change_error()
+                times = cast(InProcessBackend, self._backend).input_times
+                readings = times.without_late({"inputs": readings} | timestamp)["inputs"]
+                actions = as_actions(devices, readings)
+
+            self._current()
+            is_linear = bool(self._model.terms) and not self._topology.state.redispatches
+            if is_linear and readings and readings.keys() <= devices.inputs.injections.keys():
+                self._set_readings(actions, {"inputs": readings} | timestamp)
+            else:
+                self._change(actions, {"inputs": readings} | timestamp if readings else {})
+
+    def _set_readings(self, actions: list[Action], update: Document) -> None:
+        """Apply `actions` whose only effect on the model is that `update` sets its inputs."""
+        new = Topology(plans.changed(self._topology.state, actions))
+        new.state.is_set[:] = False
+        model = replace(self._model, values=self._model.values | update["inputs"])
+
+        self._send(update, self._model, model)
+        self._bus_numbers = None
+        self._topology, self._model, self._known_version = new, model, self._known_version + 1
+
+    def _change(self, actions: list[Action], fields: Document) -> None:
+        old = self._current()
+        new = Topology(plans.changed(old.state, actions))
+        self._move(self._model, new, fields)
+        warn_of_lost_supply(old, new)
 
     def _edit_edges(self, updates: list[Document]) -> None:
         with self._backend.lock:
             if self._topology.has_side_effects:
-                old = self._current()
-                self._move(old.table, Topology(plans.with_edges(old, updates)))
+                new = Topology(plans.with_edges(self._current(), updates))
+                self._move(self._model, new, {})
             else:
                 self._network.edit({"edge_updates": updates})
 
-    def _move(self, old: Table, new: Topology) -> Document:
+    def _move(self, old: Model, new: Topology, fields: Document) -> Document:
+        """Send the update from `old` to `new`, with further `fields`, and return it."""
         new.state.is_set[:] = False
         self._bus_numbers = None
-        update = difference(old, new.table)
+        model = replace(self._model_of(new), quorums=old.quorums)
+        update = old.update_to(model) | fields
+        is_sent = self._send(update, old, model)
+        self._topology, self._model, self._known_version = new, model, self._known_version + is_sent
+        return update
+
+    def _send(self, update: Document, old: Model, new: Model) -> bool:
+        """Send an update unless it is empty, and return whether it was sent."""
         if update:
             self._backend.network.edit(update)
-        self._topology, self._known_version = new, self._known_version + bool(update)
-        return update
+        return bool(update)
+
+    def _injections(self) -> tuple[Sequence[str], Vector, Model]:
+        """Return the labels, the own values of `b`, and a model that has the current inputs."""
+        with self._backend.lock:
+            return self.labels or (), self._backend.read_b(), self._model
+
+    @property
+    def b(self) -> Array:
+        """The injection at each node, in MW, as a read-only array. It includes the inputs, and is 0 at a slack."""
+        labels, own, model = self._injections()
+        b: Vector = own + np.array([model.injected(label) for label in labels])
+        b.setflags(write=False)
+        return b
+
+    def read_edges(self) -> dict[str, Edge]:
+        """Return the current edges by name. One that is out of service or behind an open switch has weight 0."""
+        with self._backend.lock:
+            definition = self._backend.network.definition()
+            model = self._parse(definition)
+        return {
+            edge.name: edge._replace(weight=edge.weight * model.factor(edge.name)) for edge in edge_rows(definition)
+        }
 
     def add(self, index: IndexLike | DevicesLike, value: DenseLike) -> None:
         """Add to the injections at buses, in MW. They stay with their buses when couplers open."""
@@ -184,9 +225,18 @@ class Grid(DeviceMethods, Live):
         """Set the injections at the nodes of buses, in MW. The differences stay with these buses when couplers open."""
         self._inject(index, value, is_assigned=True)
 
+    def _set_totals(self, index: IndexLike, value: DenseLike) -> None:
+        """Set own values of `b`, so that its entries with their inputs become `value`."""
+        coords, values = self._resolve_entries(index, value)
+        if len(coords) == 1:
+            labels, _, model = self._injections()
+            nodes = [node if isinstance(node, str) else labels[node] for node in coords[0]]
+            values = values - [model.injected(node) for node in nodes]
+        self._backend.set(coords, values)
+
     def _inject(self, index: Any, value: DenseLike, *, is_assigned: bool) -> None:
         with self._backend.lock:
-            edit = super().set if is_assigned else super().add
+            edit = self._set_totals if is_assigned else super().add
             buses = as_devices(index)
             if not (has_labels(buses) or any(map(is_device_pair, buses))):
                 return edit(index, value)
@@ -200,10 +250,12 @@ class Grid(DeviceMethods, Live):
             if not (has_slack or has_coupler):
                 return edit(index, value)
 
-            topology = self._current() if is_assigned else self._topology
+            if is_assigned:
+                self._current()
             values = per_item(aligned(value, buses, "value"), len(buses), "value")
             edit(buses, values)
 
+            topology = self._topology
             added = topology.state.added.copy()
             injected = topology.injected(topology.power)[:, 0] if is_assigned else None
             for item, row in rows.items():
@@ -222,40 +274,61 @@ class Grid(DeviceMethods, Live):
         with self._backend.lock:
             topology = self._current()
             balances = selection.balances(topology)
-            found = self._network.outputs(None if ids is None else selection.ids)
+            listed = None if ids is None else selection.ids
+            found = self._network.outputs(listed)
+            if found.version != self._known_version:
+                found = self._outputs_of_copy(topology, listed, found.doubtful_inputs)
 
         limited = island_outputs(topology)
         if ids is None:
             values = [*found._documents, *limited.values()]
         else:
             values = [limited.get(value["name"], value) for value in selection.outputs(found._documents, balances)]
-        return OutputValues(values, found.version, found._device_names)
+        return OutputValues(values, found.version, found._device_names, doubtful_inputs=found.doubtful_inputs)
 
-    def update(self, A: pandapowerNet | None = None, b: VectorLike | None = None) -> int:
+    def _outputs_of_copy(self, topology: Topology, ids: list[Any] | None, doubtful_inputs: int) -> OutputValues:
+        """Return the outputs that belong to `topology`, although another client has made an update since."""
+        copy = topology.table.open_copy(self._backend.network)
+        values: OutputValues = ByDevice(copy._network, topology, self._check_nodes).outputs(ids)
+        values.version = self._known_version
+        values.doubtful_inputs = doubtful_inputs
+        return values
+
+    def update(self, A: pandapowerNet | None = None, b: VectorLike | None = None, *, keep_inputs: bool = False) -> int:
         """Make the grid match an edited pandapower net, in one atomic update of what differs.
 
         Parameters
         ----------
         A : pandapower.pandapowerNet, optional
-            The net, in which anything may have changed. Changes that were made through this object are overwritten.
+            The net, in which anything may have changed. Changes that were made through this object or by other
+            clients are overwritten.
         b : array_like, optional
             Instead of a net, the injections, as in :meth:`Live.update`.
+        keep_inputs : bool, optional
+            Whether the inputs that already exist keep their values, instead of taking those of the net. Use it while
+            telemetry sets them.
 
         Returns
         -------
         int
-            The number of edits of nodes and edges.
+            The number of edits of nodes, edges and inputs.
         """
         if A is None or b is not None:
-            return super().update(A, b)
+            with self._backend.lock:
+                return super().update(A, None if b is None else self._own_values(b))
 
-        new = Topology(State(Devices(A)))
+        state = State(Devices(A))
         with self._backend.lock:
-            is_known = self.version == self._known_version
-            old = self._topology.table if is_known else self._read_table()
-            update = self._move(old, new)
-            self._is_foreign = False
+            old = self._model if self.version == self._known_version else self._read_model()
+            update = self._move(old, Topology(with_readings(state, old.values) if keep_inputs else state), {})
         return _count_edits(update)
+
+    def _own_values(self, b: VectorLike) -> Vector:
+        """Return the own values that give the injections `b`."""
+        labels, own, model = self._injections()
+        totals = as_vector(self._aligned(b, "b"), len(own))
+        injected = np.array([model.injected(label) for label in labels])
+        return np.where(totals == own + injected, own, totals - injected)
 
     def to_pandapower(self, case: CaseLike | None = None) -> pandapowerNet:
         """Return a copy of the net in its current state, or in one `case` of :meth:`what_if`.
@@ -302,14 +375,16 @@ class Grid(DeviceMethods, Live):
         selection = report_document(report)
         with self._backend.lock:
             base = self._current()
-            screening = Screening(base, self._backend.network, self._known_version, cases, selection, self._check_nodes)
+            screening = Screening(
+                base, self._model, self._backend.network, self._known_version, cases, selection, self._check_nodes
+            )
         return WhatIfResults(screening.results(), is_counted=selection == "limits")
 
     def _snapshot(self) -> tuple[Topology, Flows]:
         with self._backend.lock:
             base = self._current()
             snapshot = self._backend.queries()[0] if isinstance(self._backend, InProcessBackend) else None
-            return base, Flows(base.table, snapshot)
+            return base, Flows(base.table) if snapshot is None else Flows(base.table, snapshot, self._model.translate)
 
     def worst_loadings(self, cases: CasesLike = "each_edge") -> pandas.DataFrame:
         """Find the worst loading of each branch and its cause, like pandapower's ``run_contingency`` with ``rundcpp``.
@@ -427,11 +502,7 @@ class Grid(DeviceMethods, Live):
         return worst_of_both(losing, causes, as_count("cases", count))
 
 
-class RemoteGrid(Grid, RemoteLive):
-    """A grid on a server. Other clients see its nodes and edges, but not its devices, so only one may change those."""
-
-
-def _warn_of_lost_supply(old: Topology, new: Topology) -> None:
+def warn_of_lost_supply(old: Topology, new: Topology) -> None:
     devices = new.state.devices
     is_cut_off = old.supply.is_running & ~new.supply.is_running & new.state.injections
     cut_off = dict.fromkeys(devices.injections.device[is_cut_off])
@@ -452,10 +523,10 @@ def _bus_rows(devices: Devices, items: list[Any]) -> dict[int, int]:
 
 
 def _count_edits(update: Document) -> int:
-    """Count the items in the fields of an update, each of which is a list or has columns."""
+    """Count the items in the fields of an update, each of which is a list, a mapping by name, or has columns."""
     count = 0
-    for edits in update.values():
-        items = next(iter(edits.values())) if isinstance(edits, dict) else edits
+    for field, edits in update.items():
+        items = next(iter(edits.values())) if isinstance(edits, dict) and field != "inputs" else edits
         count += len(items)
     return count
 

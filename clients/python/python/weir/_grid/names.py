@@ -127,7 +127,9 @@ class ByDevice:
     def edit(self, document: Document) -> None:
         if document.keys() - {"edge_updates", "limits", "outputs"}:
             hint = "use outage, or edit the net and call update(net)"
-            raise InvalidOption("the nodes and edges of a grid follow from its devices", "invalid_request", hint)
+            raise InvalidOption(
+                "the nodes, edges and inputs of a grid follow from its devices", "invalid_request", hint
+            )
         for output in document.get("outputs", ()):
             self._check_nodes(output["indices"])
         for field, key in (("edge_updates", "edge"), ("limits", "output")):

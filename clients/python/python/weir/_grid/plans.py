@@ -13,6 +13,7 @@ from weir._errors import InvalidOption
 from weir._grid.actions import Action, as_devices
 from weir._grid.devices import Devices, DevicesLike
 from weir._grid.names import edge_name, edge_row, supplied_bus
+from weir._grid.readings import without_inputs
 from weir._grid.state import State
 from weir._grid.supply import Redispatch, Supply
 from weir._grid.table import difference
@@ -41,12 +42,13 @@ def as_cases(base: Topology, cases: CasesLike) -> list[Any]:
     if isinstance(cases, str) and cases == "each_edge":
         edges = base.state.devices.edges
         return list(dict.fromkeys(edges.device[(base.table.weight != 0) & ~edges.is_ideal]))
-    return as_devices(cases)
+    devices = base.state.devices
+    return [without_inputs(devices, case) if isinstance(case, Case) else case for case in as_devices(cases)]
 
 
 def as_case(devices: Devices, case: CaseLike) -> Case:
     if isinstance(case, Case):
-        return case
+        return without_inputs(devices, case)
     if isinstance(case, str) and case in devices.edge_rows and case not in devices.rows:
         return Case(case).set_edge(case, weight=0)  # One winding.
     listed = [devices.find(device) for device in as_devices(case)]
@@ -57,7 +59,7 @@ def is_contingency(case: CaseLike) -> bool:
     """Return whether a case takes anything out of service or opens a switch, so that the N-1 limits apply."""
     if not isinstance(case, Case):
         return True
-    for method, calls, _ in case._actions:
+    for method, calls, _, _ in case._actions:
         if method is State.outage or (method is State.set_switch and not all(is_closed for _, is_closed in calls)):
             return True
     return any(update.get("weight") == 0 for update in case._edges.values())
@@ -142,7 +144,7 @@ def translated(base: Topology, case: Case) -> Document:
 
 def changed(state: State, actions: list[Action]) -> State:
     state = state.copy()
-    for method, calls, slack in actions:
+    for method, calls, slack, _ in actions:
         weights = state.devices.slack_weights(slack)
         before = state if weights is None else state.copy()
         for arguments in calls:

@@ -13,6 +13,7 @@ from weir._errors import InvalidOption, UnknownName
 from weir._grid.balances import Balance, Selection
 from weir._grid.contingency_limits import ContingencyLimits
 from weir._grid.islands import island_outputs, with_island_violations
+from weir._grid.model import Model
 from weir._grid.names import ByDevice
 from weir._grid.plans import CasesLike, Planner, after, as_case, as_cases, is_contingency, translated, with_edges
 from weir._grid.supply import Supply
@@ -52,6 +53,7 @@ class Screening:
     def __init__(
         self,
         base: Topology,
+        model: Model,
         network: NetworkBackend,
         version: int,
         cases: CasesLike,
@@ -81,10 +83,16 @@ class Screening:
             if "entries" in report:
                 _check_has_angles(query)
 
-        solver = ByDevice(self._limits.open(network), base, check_nodes)
-        self._raw: RawResults = solver.what_if(query, {"outputs": self._selection.ids} if self._balances else report)
-        if self._limits.differ:
-            self._raw = self._raw._replace(version=version)
+        selected = {"outputs": self._selection.ids} if self._balances else report
+        raw = None
+        if model.has_nodes_of(base) and not self._limits.differ:
+            adapted = query if self._records is None else list(map(model.translate, query))
+            raw = ByDevice(network, base, check_nodes).what_if(adapted, selected)
+        if raw is None or raw.version != version:  # The cases and their losses hold only for the version of `base`.
+            copy = ByDevice(self._limits.table.open_copy(network)._network, base, check_nodes)
+            raw = copy.what_if(query, _by_label(selected, network, check_nodes))
+            raw = raw._replace(version=version, doubtful_inputs=network.doubtful_inputs())
+        self._raw: RawResults = raw
 
     def results(self) -> RawResults:
         with_islands = self._raw.totals["with_islands"] + self._count_unreported_islands()
@@ -268,6 +276,17 @@ class Screening:
                 is_changed = (case == index) & np.isin(edge, rows)
                 limits[:, is_changed] = values[:, np.searchsorted(rows, edge[is_changed])]
         return case, edge, _loadings(flows, limits)
+
+
+def _by_label(
+    report: str | Document, network: NetworkBackend, check_nodes: Callable[[Sequence[Any]], None]
+) -> str | Document:
+    """Replace the positions in a report by their labels in `network`, because a copy has other positions."""
+    if isinstance(report, str) or "entries" not in report:
+        return report
+    check_nodes(report["entries"])
+    labels = dict(enumerate(network.labels() or ()))
+    return {"entries": [labels.get(node, node) for node in report["entries"]]}
 
 
 def _check_has_angles(cases: list[Document]) -> None:

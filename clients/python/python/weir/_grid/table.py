@@ -12,7 +12,9 @@ from weir._api import network
 from weir._arrays import Array, Vector
 from weir._live.definition import edge_columns, limit_documents
 from weir._live.in_process import InProcessBackend
+from weir._live.network import NetworkBackend
 from weir._live.outputs import Document
+from weir._live.system import Live
 
 T = TypeVar("T")
 
@@ -62,6 +64,18 @@ class Table(NamedTuple):
         nodes = {"labels": self.labels, "ground": dict(zip(self.labels[fixed], self.potential[fixed]))}
         edges = {"shift": self.shift, "offset": self.offset, "min": self.limits[0], "max": self.limits[1]}
         return network(*self.ends, self.weight, self.b, edge_names=self.names, **nodes, **edges, **options)
+
+    def open_copy(self, original: NetworkBackend | None = None) -> Live:
+        """Open the network in this process, with the other outputs of an `original`."""
+        copy = self.open(network)
+        definition = {} if original is None else original.definition()
+        outputs = [
+            output | {"indices": [definition["labels"][index] for index in output["indices"]]}
+            for output in definition.get("outputs", ())
+        ]
+        if outputs:
+            copy._network.edit({"outputs": outputs})
+        return copy
 
 
 def find(wanted: Array, names: Any) -> Array:
@@ -129,17 +143,24 @@ def _added_edges(table: Table, rows: Array) -> Document:
 
 
 class Flows:
-    """Evaluates cases on a snapshot, by default of `table`. Edges have their order in `table`."""
+    """Evaluates cases on a snapshot, by default of `table`. Edges have their order in `table`.
 
-    def __init__(self, table: Table, snapshot: _native.WhatIf | None = None) -> None:
+    `translate` adapts each case to a snapshot that has inputs.
+    """
+
+    def __init__(
+        self, table: Table, snapshot: _native.WhatIf | None = None, translate: Callable[[Document], Document] = dict
+    ) -> None:
         if snapshot is None:
             backend = cast(InProcessBackend, table.open(network)._backend)
             snapshot = backend.queries()[0]
         self._snapshot = snapshot
+        self._translate = translate
         self._rows = find(np.array(self._snapshot.edge_names(), object), table.names)
 
     def above(self, cases: list[Document], thresholds: Vector) -> tuple[Array, Array, Vector, list[int]]:
         """Return the case, edge and value of the flows that reach `thresholds`, and each case's number of islands."""
+        cases = list(map(self._translate, cases))
         case, edge, flows, islands = self._snapshot.flows_above(cases, thresholds[self._rows])
         return case, self._rows[edge], flows, islands
 

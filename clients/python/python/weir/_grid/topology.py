@@ -11,7 +11,7 @@ from weir._errors import InvalidSystem
 from weir._grid.graphs import sum_by
 from weir._grid.state import State
 from weir._grid.supply import Supply
-from weir._grid.table import Table, find, step_flows
+from weir._grid.table import Table, step_flows
 from weir._grid.validation import listing
 
 
@@ -157,45 +157,13 @@ class Topology:
         return _divide(deficits, self.node[devices.injections.bus], self.supply.is_slack)
 
     def with_added(self, added: Vector) -> Topology:
-        """Return a copy with other added injections. Its `table` is out of date until :meth:`with_values`."""
+        """Return a copy with other added injections. Its `table` is out of date until `model.follow`."""
         other = copy.copy(self)
         other.state = copy.copy(self.state)
         other.state.added = added
         other.supply = copy.copy(self.supply)
         other.supply.state = other.state
         return other
-
-    def with_values(self, actual: Table) -> Topology:
-        """Return the topology that includes the direct edits of `b`, edges and limits that `actual` has."""
-        own = self.table
-        node = find(own.labels, actual.labels)
-        edge = find(own.names, actual.names)
-        if not self._has_structure_of(actual, node, edge):
-            detail = "the nodes or edges of the grid were changed other than through its devices"
-            raise InvalidSystem(detail, "invalid_system", "call update(net) to make it match a net again")
-
-        state = self.state.copy()
-        edited = actual.weight[edge] != own.weight
-        state.weight[edited] = actual.weight[edge][edited] / state.circuits[edited]
-        state.shift = actual.shift[edge]
-        state.offset = actual.offset[edge]
-        state.limits = np.where(actual.limits[:, edge] != own.limits, actual.limits[:, edge], state.limits)
-
-        topology = Topology(state)
-        state.added[find(own.labels, state.devices.buses.device)] += actual.b[node] - topology.table.b
-        topology.table = topology.table._replace(b=actual.b[node])
-        return topology
-
-    def _has_structure_of(self, actual: Table, node: Array, edge: Array) -> bool:
-        """Return whether `actual` has the same nodes and edges, in the rows `node` and `edge`, and connects no more."""
-        has_same_nodes = len(node) == len(actual.labels) and -1 not in node
-        has_same_edges = len(edge) == len(actual.names) and -1 not in edge
-        if not (has_same_nodes and has_same_edges):
-            return False
-
-        has_moved_edge = (self.table.ends != actual.ends[:, edge]).any()
-        has_connected_edge = actual.weight[edge][~self.is_active].any()
-        return not (has_moved_edge or has_connected_edge)
 
 
 def shares(state: State, p: Vector) -> Vector:

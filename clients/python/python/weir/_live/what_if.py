@@ -87,6 +87,8 @@ class Case(DeviceMethods):
         return device_changes + len(self._edges) + len(self._added) + len(self._assigned) + len(self._inputs)
 
     def _act(self, action: Action) -> Case:
+        if action.time is not None:
+            raise InvalidOption("time: a case has no time", "invalid_request", "omit it")
         self._actions.append(action)
         return self
 

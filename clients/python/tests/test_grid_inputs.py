@@ -1,0 +1,286 @@
+"""The inputs of a grid, with several writers, against pandapower. A system job installs pandapower."""
+
+import copy
+import json
+import random
+import urllib.error
+import urllib.request
+from typing import Any
+
+import numpy as np
+import pytest
+from numpy.testing import assert_allclose
+
+import weir
+from helpers import Backend
+from sweep import sample_or_full
+from test_grid_devices import assert_flows, open_grid
+from test_power_grids import load, pandapower_flows
+from test_restarts import SharedServer, shared_server  # noqa: F401
+
+pytestmark = [pytest.mark.system, pytest.mark.filterwarnings("ignore")]
+
+START = 1_750_000_000
+Reading = tuple[int, str, int, float]
+"""The time, the table, the index and the value."""
+
+
+def post(server: weir.server.Server, values: dict[str, float], time: int | None = None) -> None:
+    """Set inputs of the session `grid` without the package."""
+    query = "" if time is None else f"?timestamp={1_000 * time}"
+    url = f"{server.url}/api/v1/sessions/grid/inputs{query}"
+    request = urllib.request.Request(url, json.dumps(values).encode(), {"Content-Type": "application/json"})
+    urllib.request.urlopen(request).close()
+
+
+def bridge(server: weir.server.Server, net: Any) -> weir.grids.Grid:
+    return weir.from_pandapower(net, server=weir.connect(server.url), name="grid")
+
+
+def switched_net(pp: Any, rng: random.Random) -> Any:
+    """Return a meshed grid with a switch at each line. Bus 14 has no supply at first."""
+    net = load("case14")
+    pp.create_sgen(net, 11, 4, name="Wind")
+    pp.create_storage(net, 12, 2, 10)
+    net.load["scaling"] = [rng.uniform(0.5, 1.5) for _ in net.load.index]
+    spur = pp.create_bus(net, net.bus.vn_kv[13])
+    pp.create_load(net, spur, 7)
+    pp.create_line_from_parameters(net, 13, spur, 1, 0, net.line.x_ohm_per_km.iloc[-1], 0, 1)
+    for line, bus in net.line.from_bus.items():
+        pp.create_switch(net, bus, line, "l", closed=line != net.line.index[-1], name=f"CB {line}")
+    return net
+
+
+def random_readings(net: Any, rng: random.Random, start: int) -> list[Reading]:
+    readings = []
+    for time in range(start, start + 40):
+        table = rng.choice(["load", "gen", "sgen", "storage", "switch", "switch", "switch"])
+        value = float(rng.random() < 0.6) if table == "switch" else rng.uniform(1, 60)
+        readings.append((time, table, rng.choice(list(net[table].index)), value))
+    return readings
+
+
+def deliver(grid: weir.grids.Grid, reading: Reading) -> None:
+    time, table, index, value = reading
+    if table != "switch":
+        grid.set_power((table, index), value, time=time)
+    elif value:
+        grid.close_switch((table, index), time=time)
+    else:
+        grid.open_switch((table, index), time=time)
+
+
+@pytest.mark.parametrize("seed", range(sample_or_full(4, 40)))
+def test_shuffled_repeated_and_split_readings_give_the_flows_of_the_newest(
+    pp: Any,
+    shared_server: SharedServer,  # noqa: F811
+    seed: int,
+) -> None:
+    rng = random.Random(seed)
+    original = switched_net(pp, rng)
+    net = copy.deepcopy(original)
+    server = shared_server.client
+    bridges = [bridge(server, original) for _ in range(2)]
+    local = weir.from_pandapower(original)
+
+    for start in range(START, START + 120, 40):
+        readings = random_readings(net, rng, start)
+        for _, table, index, value in readings:
+            net[table].at[index, "closed" if table == "switch" else "p_mw"] = (
+                bool(value) if table == "switch" else value
+            )
+
+        deliveries = [reading for reading in readings for _ in range(rng.randint(1, 3))]
+        rng.shuffle(deliveries)
+        restart = rng.randrange(len(deliveries))
+        for number, reading in enumerate(deliveries):
+            if number == restart:
+                bridges[0] = bridge(server, original)
+            time, table, index, value = reading
+            if sender := rng.choice([*bridges, None]):
+                deliver(sender, reading)
+            else:
+                post(server, {net[table].name[index] or f"{table} {index}": value}, time)
+            deliver(local, reading)
+
+        expected = pandapower_flows(net)
+        is_supplied = net.res_bus.va_degree.notna()
+        seen = server.open("grid").outputs[:]
+        for line, bus in net.line.from_bus.items():
+            value = seen[f"line {line}"].value
+            if is_supplied[bus] or value is not None:
+                assert value == pytest.approx(np.nan_to_num(expected[f"line {line}"]), abs=1e-5)
+
+        for grid in (*bridges, local):
+            flows = grid.outputs[list(expected)].to_pandas().value
+            assert_allclose(flows, np.nan_to_num([*expected.values()]), atol=1e-5)
+            assert_flows(grid.what_if(weir.Case(), report={"outputs": "all"})[0].outputs, net, seed)
+            assert grid.outputs["ext_grid 0"].value == pytest.approx(net.res_ext_grid.p_mw[0])
+            assert list(grid.to_pandapower().switch.closed) == list(net.switch.closed)
+
+
+def test_inputs_have_unique_names(pp: Any, backend: Backend, substation: Any) -> None:
+    pp.create_loads(substation, [1] * 5, [1, 2, 3, 4, 5], name=["Twin", "Twin", "load 0", "é" * 200, 7], scaling=0.5)
+    grid = open_grid(backend, substation)
+    values = {name: item.value for name, item in grid.inputs.items() if not name.startswith("grid state")}
+    assert values == {"East": 120, "Breaker": 0} | {f"load {index}": index for index in range(1, 6)}
+    assert grid.sensitivities("Double").inputs["load 5"] == pytest.approx(0.5)
+
+
+def test_b_and_weights_of_a_grid_include_its_inputs(backend: Backend, substation: Any) -> None:
+    grid = open_grid(backend, substation)
+    assert list(grid.b) == [0, -120]
+    assert grid.read_edges()["line 1"].weight == 0
+    assert grid.update(b=grid.b) == 0
+
+    grid.set(1, -100)
+    assert grid.outputs["Double"].value == pytest.approx(100)
+    grid.update(b=[0, -90])
+    grid.set_inputs({"East": 150, "Breaker": 1})
+    assert grid.outputs["Spare"].value == pytest.approx(120 / 3)
+
+    cases = [weir.Case().set("East", -30), weir.Case().set_inputs({"East": 60, "Breaker": 0})]
+    assert_allclose(grid.what_if(cases, report={"outputs": ["Double"]}).to_pandas().value, [20, 30])
+
+
+def test_time_is_rejected_where_it_would_be_ignored(backend: Backend, substation: Any) -> None:
+    grid = open_grid(backend, substation)
+    for call in (
+        lambda: grid.open_switch("Coupler", time=START),
+        lambda: weir.Case().set_power("East", 1, time=START),
+        lambda: grid.add_inputs(weir.Input("sun")),
+        lambda: weir.from_pandapower(substation, inputs=[weir.Input("sun")]),
+    ):
+        with pytest.raises(weir.errors.InvalidOption):
+            call()
+    assert grid.version == 0
+
+
+def test_angles_stay_readable_while_a_switch_cuts_off_buses(pp: Any, backend: Backend) -> None:
+    net = switched_net(pp, random.Random(0))
+    grid = open_grid(backend, net)
+    pp.rundcpp(net)
+    degrees = net.res_bus.va_degree.dropna()
+
+    angles = dict(zip(grid.labels, np.rad2deg(grid.x)))
+    assert_allclose([angles[f"bus {bus}"] for bus in degrees.index], degrees, atol=1e-6)
+    assert np.isnan(angles.get("bus 14", np.nan))
+    assert np.rad2deg(grid.entries("bus 13", accuracy=1e-9)[0]) == pytest.approx(degrees[13])
+    assert grid.error_bound < 1e-6
+    with pytest.raises(weir.errors.InvalidSystem):
+        grid.entries("bus 14")
+
+
+def test_only_one_grid_changes_couplers_while_all_send_readings(server: weir.server.Server, substation: Any) -> None:
+    substation.load.bus = 2
+    first, second = bridge(server, substation), bridge(server, substation)
+    post(server, {"Breaker": 1})
+    first.open_switch("Coupler")
+    second.set_power("East", 60)
+    assert first.outputs["Spare"].value == pytest.approx(60)
+
+    for grid in second, bridge(server, substation):
+        for call in (lambda: grid.outage("Double"), lambda: grid.add("West", 1), grid.what_if, grid.to_pandapower):  # noqa: B023
+            with pytest.raises(weir.errors.InvalidSystem):
+                call()
+
+    substation.switch.loc[0, "closed"] = False
+    second.update(substation, keep_inputs=True)
+    assert second.outputs["Spare"].value == pytest.approx(60)
+    assert second.close_switch("Coupler").outputs["Spare"].value == pytest.approx(20)
+    with pytest.raises(weir.errors.InvalidSystem):
+        first.outage("Double")
+
+
+def test_change_that_loses_a_race_is_rejected(
+    server: weir.server.Server, substation: Any, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    first, second = bridge(server, substation), bridge(server, substation)
+    network = second._backend.network
+    edit = network.edit
+
+    def overtaken(update: Any) -> None:
+        first.outage("load 0")
+        edit(update)
+
+    monkeypatch.setattr(network, "edit", overtaken)
+    with pytest.raises(weir.errors.InvalidSystem):
+        second.outage("Double")
+    assert first.restore("load 0").close_switch("Breaker").outputs["Spare"].value == pytest.approx(40)
+
+
+def test_query_that_a_reading_overtakes_describes_one_version(
+    server: weir.server.Server, substation: Any, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    grid = bridge(server, substation)
+    grid.outage("Double")
+    network = grid._backend.network
+    what_if = network.what_if
+
+    def overtaken(*query: Any) -> Any:
+        post(server, {"East": 30})
+        return what_if(*query)
+
+    monkeypatch.setattr(network, "what_if", overtaken)
+    (case,) = grid.what_if(weir.Case().set_power("East", 100), report={"outputs": ["Double"]})
+    assert case.outputs["Double"].value == pytest.approx(100)
+
+
+def test_readings_are_rejected_during_a_distributed_outage(server: weir.server.Server) -> None:
+    net = load("case39")
+    first, second = bridge(server, net), bridge(server, net)
+    post(server, {"gen 0": 100})
+    first.outage("gen 0", slack={"gen 1": 1})
+    with pytest.raises(urllib.error.HTTPError):
+        post(server, {"gen 0": 200})
+    with pytest.raises(weir.errors.InvalidSystem):
+        second.set_power("gen 0", 200)
+
+    first.set_power("gen 0", 150)
+    shared = copy.deepcopy(net)
+    shared.gen.loc[:1, "p_mw"] = [0, net.gen.p_mw[1] + 150]
+    assert_flows(first.outputs[:], shared, "outage")
+
+    first.restore("gen 0")
+    second.set_power("gen 1", 400)
+    net.gen.loc[:1, "p_mw"] = [150, 400]
+    assert_flows(second.what_if(weir.Case(), report={"outputs": "all"})[0].outputs, net, "restored")
+
+
+def test_link_that_a_switch_cuts_off_is_never_wrong(pp: Any, server: weir.server.Server, substation: Any) -> None:
+    substation.switch["closed"] = [False, True]
+    pp.create_dcline(substation, 2, 1, 20, 0, 0, 1, 1)
+    grid = bridge(server, substation)
+
+    post(server, {"Breaker": 0})
+    with pytest.raises(weir.errors.InvalidSystem):
+        grid.what_if()
+    assert grid.close_switch("Breaker").outputs["Double"].value == pytest.approx(100)
+
+    assert grid.open_switch("Breaker").outputs["Double"].value == pytest.approx(120)
+    with pytest.raises(urllib.error.HTTPError):
+        post(server, {"Breaker": 1})
+    assert grid.close_switch("Breaker").outputs["Double"].value == pytest.approx(100)
+
+
+@pytest.mark.parametrize("has_changed", [False, True])
+def test_session_without_inputs_opens_and_gets_them(
+    server: weir.server.Server, substation: Any, has_changed: bool
+) -> None:
+    local = weir.from_pandapower(substation)
+    names, sources, targets, weight, _, _, low, high = map(list, zip(*local.read_edges().values()))
+    table = {"labels": local.labels, "ground": "bus 0", "edge_names": names, "min": low, "max": high}
+    earlier = server.network(sources, targets, weight, local.b, name="grid", **table)
+    if has_changed:
+        earlier.add("bus 1", -30)
+
+    grid = bridge(server, substation)
+    assert grid.outputs["Double"].value == pytest.approx(150 if has_changed else 120)
+    if has_changed:
+        with pytest.raises(weir.errors.InvalidSystem):
+            grid.set_power("East", 150)
+        grid.update(substation)
+
+    grid.set_power("East", 150, time=START)
+    post(server, {"Breaker": 1})
+    assert bridge(server, substation).set_power("East", 150).outputs["Spare"].value == pytest.approx(50)
