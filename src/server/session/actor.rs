@@ -152,6 +152,11 @@ impl Session {
     /// follow-up inputs.
     fn dispatch(&mut self, input: Input, ctx: &mut Context<Self>) {
         self.environment.recorder.trace(self.id, || labels::of_input(&input));
+        if matches!(input, Input::Updates { .. } | Input::Feed(_)) {
+            let clock = &self.environment.clock;
+            self.state.set_node_time(clock.now(), clock.wall());
+        }
+
         // The first input bypasses the queue, which then allocates only for follow-up inputs.
         let mut first = Some(input);
         let mut inputs = VecDeque::new();

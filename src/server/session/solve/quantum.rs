@@ -68,6 +68,8 @@ pub struct AgentRules {
     pub max_agents: usize,
     /// The time at which the reports count as received.
     pub now: Timestamp,
+    /// The same moment by the node's clock, with which the timestamps of updates are compared.
+    pub node_time: Timestamp,
 }
 
 impl Default for AgentRules {
@@ -76,6 +78,7 @@ impl Default for AgentRules {
             voting: VotingRules::default(),
             max_agents: DEFAULT_MAX_AGENTS,
             now: Timestamp::default(),
+            node_time: Timestamp::default(),
         }
     }
 }

@@ -159,7 +159,7 @@ impl Solve {
             UpdateContent::Edits(update) => self.apply_edits(
                 update,
                 source,
-                Arrival { now, wall_time: agents.now, is_from_feed },
+                Arrival { now, wall_time: agents.node_time, is_from_feed },
             )?,
             UpdateContent::Report(report) => {
                 let previous_state = self.members().state(&report.agent);

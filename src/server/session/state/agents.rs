@@ -38,6 +38,7 @@ impl State {
             voting: self.stream.voting_rules(),
             max_agents: self.limits.max_agents,
             now: self.wall_time(),
+            node_time: self.clock.node_time(self.now),
         }
     }
 

@@ -13,12 +13,15 @@ pub(super) struct SessionClock {
     started: Moment,
     age_at_start: Duration,
     age_at_end: Option<Duration>,
+    /// The microseconds by which the node's wall clock is ahead of the session's. The session's never
+    /// jumps, so it keeps any error that the node's had at the start.
+    node_offset: i64,
 }
 
 impl SessionClock {
     /// Starts the clock of a session that has this `age` now.
     pub(super) fn start(now: Moment, opened_at: Timestamp, age: Duration) -> Self {
-        Self { opened_at, started: now, age_at_start: age, age_at_end: None }
+        Self { opened_at, started: now, age_at_start: age, age_at_end: None, node_offset: 0 }
     }
 
     pub(super) fn stop(&mut self, now: Moment) {
@@ -47,6 +50,18 @@ impl SessionClock {
     /// Returns the wall-clock time of `now`, even if the session has ended.
     pub(super) fn wall_time(&self, now: Moment) -> Timestamp {
         self.wall_time_at_age(self.age(now))
+    }
+
+    /// Notes that the node's wall clock shows `time` at the moment `now`.
+    pub(super) fn set_node_time(&mut self, now: Moment, time: Timestamp) {
+        let own = self.wall_time(now).unix_microseconds;
+        self.node_offset = time.unix_microseconds.saturating_sub(own);
+    }
+
+    /// Returns the time of `now` by the node's wall clock, which may have been corrected since the start.
+    pub(super) fn node_time(&self, now: Moment) -> Timestamp {
+        let own = self.wall_time(now).unix_microseconds;
+        Timestamp { unix_microseconds: own.saturating_add(self.node_offset) }
     }
 
     fn age(&self, now: Moment) -> Duration {

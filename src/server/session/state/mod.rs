@@ -457,6 +457,11 @@ impl State {
         self.clock.uptime(self.now)
     }
 
+    /// Notes that the node's wall clock shows `time` at the moment `now`.
+    pub(crate) fn set_node_time(&mut self, now: Moment, time: Timestamp) {
+        self.clock.set_node_time(now, time);
+    }
+
     /// Returns the current wall-clock time, or the time at which the session ended.
     fn wall_time(&self) -> Timestamp {
         self.clock.wall_time_until_end(self.now)
