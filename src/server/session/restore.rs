@@ -90,9 +90,18 @@ pub fn restore(
         checkpoint,
         ..
     } = record;
-    let Checkpoint { matrix, b, network, rounding, x, version: durable_version, accepted, reports } =
-        checkpoint;
+    let Checkpoint {
+        matrix,
+        b,
+        network,
+        rounding,
+        x,
+        version: durable_version,
+        accepted,
+        mut reports,
+    } = checkpoint;
     let system = LinearSystem::new(matrix, b)?;
+    reports.restart_fleet_memory();
 
     // Updates carry no time, so the restore stands in for the latest one.
     let last_activity = if has_updates { now } else { last_activity };

@@ -332,6 +332,16 @@ impl Reports {
         }
     }
 
+    /// Starts again the time after which a reduced fleet shrinks, for a restored session. O(inputs).
+    ///
+    /// Downtime, or a new owner whose clock is ahead, would otherwise shrink it at the first report. The
+    /// agents that remain may be mostly faulty, and would then decide the input.
+    pub fn restart_fleet_memory(&mut self) {
+        for decision in self.votes.values_mut().filter_map(|votes| votes.decision.as_mut()) {
+            decision.reduced_since = None;
+        }
+    }
+
     /// Returns the deviation of each agent that has values, by the index of its slot. The parts of
     /// a sum have none. O(values · log agents).
     pub fn deviations(&self, aggregation: CostAggregation) -> BTreeMap<u16, Deviation> {
