@@ -1,4 +1,4 @@
-# Three nodes are upgraded one at a time, while a client keeps sending updates. Networks stand for the
+# Three nodes are upgraded one at a time, while a client keeps sending updates. Inputs are the
 # feature that the previous version lacks, so `lines` opens only when the last such node has stopped.
 # node-1 can go back before that, but not afterward.
 name: a rolling upgrade
@@ -13,7 +13,7 @@ sessions:
     client: { reconnects_after: 5 ms, subscriber_node: 2, sender_node: 1 }
   - name: lines
     system: { kind: network, buses: 6 }
-    costs: { starts_at: 1 ms, every: 100 ms, updates: 8, burst: 4, magnitude: 0.5 }
+    inputs: { honest: 2, byzantine: 1, bridges: 2, rounds: 5, every: 100 ms }
 faults:
   - { at: 400 ms, kind: upgrade, node: 0, duration: 50 ms }
   - { at: 800 ms, kind: upgrade, node: 1, duration: 50 ms }

@@ -1,6 +1,7 @@
 # Three nodes are upgraded one at a time under load and faults, and one goes back and forward again.
-# Networks stand for the feature that the previous version lacks, so their clients are rejected
-# until no node of that version holds a lease. Run this over many seeds.
+# Inputs are the feature that the previous version lacks, so their declarations are rejected until no
+# node of that version holds a lease: `lines` has them when it is opened, and `meters` gets them from
+# an update. Run this over many seeds.
 name: nodes of two versions run together
 time_limit: 600 s
 nodes: 3
@@ -13,7 +14,11 @@ sessions:
     client: { reconnects_after: 5 ms, subscriber_node: 2, sender_node: 1 }
   - name: lines
     system: { kind: network, buses: 6 }
-    costs: { starts_at: 1 ms, every: 100 ms, updates: 16, burst: 4, magnitude: 0.5 }
+    inputs: { honest: 1, bridges: 2, rounds: 6, every: 200 ms }
+  - name: meters
+    node: 1
+    system: { kind: network, buses: 6 }
+    inputs: { honest: 2, byzantine: 1, rounds: 6, every: 200 ms, declared_later: true }
 faults:
   - { at: 300 ms, kind: upgrade, node: 0, duration: 50 ms }
   - { at: 700 ms, kind: upgrade, node: 1, duration: 50 ms }

@@ -40,6 +40,9 @@ pub enum Invariant {
     RequestsTakeOneHop,
     FalseReportsAreMasked,
     OnlySilentAgentsExpire,
+    OnlyDeadAgentsFallSilent,
+    InputsHaveNewestValues,
+    DoubtfulInputsAreCounted,
     OutputsAreCorrect,
     WhatIfsAreCorrect,
     WatchesAreCurrent,
@@ -48,7 +51,7 @@ pub enum Invariant {
 }
 
 impl Invariant {
-    pub const ALL: [Self; 38] = [
+    pub const ALL: [Self; 41] = [
         Self::AcknowledgedUpdatesSurvive,
         Self::PendingUpdatesPersist,
         Self::LossReportsAreTrue,
@@ -82,6 +85,9 @@ impl Invariant {
         Self::RequestsTakeOneHop,
         Self::FalseReportsAreMasked,
         Self::OnlySilentAgentsExpire,
+        Self::OnlyDeadAgentsFallSilent,
+        Self::InputsHaveNewestValues,
+        Self::DoubtfulInputsAreCounted,
         Self::OutputsAreCorrect,
         Self::WhatIfsAreCorrect,
         Self::WatchesAreCurrent,
@@ -126,6 +132,9 @@ impl Invariant {
             Self::RequestsTakeOneHop => "requests-take-one-hop",
             Self::FalseReportsAreMasked => "false-reports-are-masked",
             Self::OnlySilentAgentsExpire => "only-silent-agents-expire",
+            Self::OnlyDeadAgentsFallSilent => "only-dead-agents-fall-silent",
+            Self::InputsHaveNewestValues => "inputs-have-newest-values",
+            Self::DoubtfulInputsAreCounted => "doubtful-inputs-are-counted",
             Self::OutputsAreCorrect => "outputs-are-correct",
             Self::WhatIfsAreCorrect => "what-ifs-are-correct",
             Self::WatchesAreCurrent => "watches-are-current",
@@ -239,12 +248,24 @@ impl Invariant {
             }
             Self::RequestsTakeOneHop => "A relayed request is never relayed again.",
             Self::FalseReportsAreMasked => {
-                "A minority of agents cannot move an aggregated cost outside the range of the \
-                 honest reports."
+                "A minority of agents cannot move an aggregated cost or input outside the range \
+                 of the honest reports."
             }
             Self::OnlySilentAgentsExpire => {
                 "An agent that has reported within its time to live is an active member with its \
                  values, and one that stays silent expires."
+            }
+            Self::OnlyDeadAgentsFallSilent => {
+                "An agent that stops reporting is marked as silent, and one that waits for an outage \
+                 of the server to end is not."
+            }
+            Self::InputsHaveNewestValues => {
+                "An input has the aggregate of its senders' newest values, however late, shuffled or \
+                 repeated they arrive."
+            }
+            Self::DoubtfulInputsAreCounted => {
+                "An input without a quorum counts as doubtful, and one whose agents are all active \
+                 does not."
             }
             Self::OutputsAreCorrect => {
                 "Outputs are within their error bounds for the version that they name, which \

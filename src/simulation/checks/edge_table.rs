@@ -8,7 +8,9 @@
 
 use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
-use weir_solver::{Edge, EdgeChange, Id, Limits, Network, NetworkDefinition, Output, Update};
+use weir_solver::{
+    Edge, EdgeChange, Id, Input, Limits, Network, NetworkDefinition, Output, Update,
+};
 
 use crate::checks::dense_solve::solve_augmented;
 
@@ -109,7 +111,8 @@ impl EdgeTable {
         }
     }
 
-    pub(crate) fn network(&self) -> Network {
+    /// Returns the network with these `inputs`.
+    pub(crate) fn network(&self, inputs: Vec<Input>) -> Network {
         let order = self.injection.len();
         let spread = Output {
             name: SPREAD.to_owned(),
@@ -124,6 +127,7 @@ impl EdgeTable {
             b: self.injection.clone(),
             ground: vec![],
             outputs: vec![spread],
+            inputs,
             ..NetworkDefinition::default()
         };
         Network::new(definition).expect("a generated network is valid")

@@ -5,6 +5,7 @@ pub(crate) mod checker;
 mod dense_solve;
 pub(crate) mod edge_table;
 pub mod findings;
+pub(crate) mod input_model;
 pub(crate) mod losses;
 pub(crate) mod reference_model;
 pub(crate) mod subscriber_copy;

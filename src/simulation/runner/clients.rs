@@ -19,6 +19,7 @@ use crate::checks::findings::SharedFindings;
 use crate::checks::subscriber_copy::{Selection, SubscriberCopy};
 use crate::clients::agents::announce_false_reports;
 use crate::clients::client::Client;
+use crate::clients::input_client::InputClient;
 use crate::clients::name_client::NameClient;
 use crate::clients::network_client::NetworkClient;
 use crate::clients::pool::MachinePool;
@@ -28,6 +29,7 @@ use crate::cluster::audit::Auditor;
 use crate::cluster::machine::Machine;
 use crate::scenario::DurabilityPlan;
 use crate::scenario::faults::FaultKind;
+use crate::scenario::inputs_plan::InputsPlan;
 use crate::scenario::session_plan::{CostsPlan, ReusePlan, SessionPlan};
 use crate::scenario::storm_plan::StormPlan;
 use crate::trace::Trace;
@@ -83,7 +85,7 @@ impl Simulation {
         findings: &SharedFindings,
     ) -> LocalBoxFuture<'static, bool> {
         let plan = template.plan.clone();
-        let network = template.table.clone().zip(plan.costs);
+        let table = template.table.clone();
         let storm_target = template.storm_target.clone();
         let prepare =
             move || template.prepare().expect("`build_templates` has prepared this session");
@@ -103,7 +105,9 @@ impl Simulation {
             self.script_client(parts)
         } else if let Some(reuse) = parts.plan.reuse {
             self.name_client(parts, reuse)
-        } else if let Some((table, costs)) = network {
+        } else if let Some((table, inputs)) = table.clone().zip(parts.plan.inputs) {
+            self.input_client(parts, table, inputs)
+        } else if let Some((table, costs)) = table.zip(parts.plan.costs) {
             self.network_client(parts, table, costs)
         } else {
             self.stream_client(parts, storm_target)
@@ -158,6 +162,32 @@ impl Simulation {
             prepare,
             costs,
             table,
+            clock,
+            trace,
+            machines,
+            findings,
+        };
+        Box::pin(client.run(rng))
+    }
+
+    fn input_client(
+        &self,
+        parts: ClientParts,
+        table: EdgeTable,
+        inputs: InputsPlan,
+    ) -> LocalBoxFuture<'static, bool> {
+        let ClientParts { label, plan, prepare, clock, trace, machines, findings } = parts;
+        let rng = self.rng("costs", &plan.name);
+        let mut fault_kinds = self.scenario.faults.iter().map(|fault| fault.kind);
+        let client = InputClient {
+            label,
+            name: plan.name,
+            plan: inputs,
+            opens_at: plan.client.opens_at.0,
+            table,
+            has_clock_faults: fault_kinds
+                .any(|kind| matches!(kind, FaultKind::ClockAhead | FaultKind::ClockBehind)),
+            prepare,
             clock,
             trace,
             machines,

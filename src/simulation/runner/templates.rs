@@ -13,6 +13,7 @@ use weir_solver::advanced::analysis::Analysis;
 
 use super::RunError;
 use crate::checks::edge_table::EdgeTable;
+use crate::checks::input_model::input_definitions;
 use crate::clients::agents::REPORTED_ROWS;
 use crate::clients::storm::StormTarget;
 use crate::scenario::Scenario;
@@ -40,7 +41,9 @@ impl SessionTemplate {
         let options = options.clone();
         let mut prepared = PreparedSession::new(system, analysis, None, options, stream.clone())?;
         if let Some(table) = &self.table {
-            prepared.solver.set_network(table.network())?;
+            let has_inputs = self.plan.inputs.is_some_and(|inputs| !inputs.declared_later);
+            let inputs = if has_inputs { input_definitions(table) } else { vec![] };
+            prepared.solver.set_network(table.network(inputs))?;
         }
         Ok(prepared)
     }

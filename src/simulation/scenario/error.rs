@@ -68,6 +68,8 @@ pub enum ScenarioError {
     Costs { session: String, field: &'static str, expected: &'static str, found: String },
     #[error("session `{session}`: `agents` requires {requirement}")]
     Agents { session: String, requirement: &'static str },
+    #[error("session `{session}`: `inputs` requires {requirement}")]
+    Inputs { session: String, requirement: &'static str },
     #[error("session `{session}`: a `network` requires {requirement}")]
     Network { session: String, requirement: &'static str },
     #[error("session `{session}`: `reuse` requires {requirement}")]

@@ -6,6 +6,7 @@ pub(crate) mod cpu_costs;
 pub mod duration;
 pub mod error;
 pub mod faults;
+pub mod inputs_plan;
 pub(crate) mod node_name;
 pub(crate) mod objective;
 mod place;
@@ -62,7 +63,7 @@ pub struct Scenario {
     #[serde(default, skip_serializing_if = "is_default")]
     pub validators: bool,
     /// Whether the nodes start with the previous version of weir, until their `upgrade`. That version is
-    /// today's code without the features of the newest store format, which are now networks.
+    /// today's code without the features of the newest store format, which are now inputs.
     #[serde(default, skip_serializing_if = "is_default")]
     pub previous_version: bool,
     /// The cores, CPU speed, timeouts, limits and store of every simulated node.
@@ -529,6 +530,17 @@ sessions:
         check(("method: cg", "users: 20001"), "found 20001");
         check(("sessions:", "node: { cores: 0 }\nsessions:"), "`node.cores` must be 1 to 64");
         check(("method: cg", "persistent: true"), "require a `script`");
+
+        let inputs = |fields: &str, expected| {
+            let network = "{ kind: network, buses: 6 }";
+            let session = format!("{network}\n    inputs: {{ honest: 2, every: 1 s, {fields} }}");
+            check(("{ kind: poisson_2d, side: 8 }", &session), expected);
+        };
+        inputs("rounds: 3", "`inputs` requires 4 to 10,000 `rounds`");
+        inputs("rounds: 4, byzantine: 2", "more `honest` than `byzantine`");
+        inputs("rounds: 4, time_to_live: 3 s", "four times `every`");
+        inputs("rounds: 4", "`node.store.durability: sync`");
+        check(("method: cg", "inputs: { honest: 1, rounds: 4, every: 1 s }"), "a `network`");
 
         let script = |steps: &str, expected| {
             check(("client: { opens_at: 1 ms }", &format!("script: [{steps}]")), expected);

@@ -34,7 +34,8 @@ pub enum SystemPlan {
     /// A cyclic system.
     Cycle { unknowns: usize },
     /// A network of 6 to 60 buses with offsets, limits and bridges. Its client sends `costs` as
-    /// storms of `burst` outages and other changes, and checks watches and queries.
+    /// storms of `burst` outages and other changes, and checks watches and queries. It can have
+    /// `inputs` instead.
     Network { buses: usize },
     /// The DC model of the IEEE 118-bus power grid, with 117 unknowns. It is built in.
     Ieee118 {},
@@ -83,7 +84,7 @@ impl SystemPlan {
             Self::PageRank { scale, links } => gallery::page_rank(scale, links, seed),
             Self::Cycle { unknowns } => gallery::cycle(unknowns),
             Self::Network { buses } => {
-                let network = EdgeTable::generate(buses, seed).network();
+                let network = EdgeTable::generate(buses, seed).network(vec![]);
                 return Ok(network.system().expect("the network has edges"));
             }
         };

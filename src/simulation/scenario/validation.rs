@@ -140,6 +140,7 @@ impl Scenario {
             }
             user.solve_options()?;
             user.validate_costs()?;
+            user.validate_inputs()?;
             user.validate_network(is_sync && !self.validators)?;
             user.validate_reuse(is_sync && !self.validators)?;
             user.validate_agents()?;

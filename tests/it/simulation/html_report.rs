@@ -19,6 +19,7 @@ fn every_invariant_is_checked_in_a_shipped_scenario() {
         "cluster/rolling_restart",
         "cluster/rolling_upgrade",
         "randomized/networks",
+        "randomized/inputs",
         "randomized/swarm_day",
         "randomized/reused_names",
         "randomized/storm_day",

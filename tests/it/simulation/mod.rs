@@ -11,6 +11,7 @@ mod fairness;
 mod faults;
 mod feeds;
 mod html_report;
+mod inputs;
 mod latencies;
 mod long_work;
 mod losses;
@@ -46,6 +47,7 @@ const MEMORY_CORRUPTION: &str = include_str!("../../../scenarios/sessions/memory
 const SWARM_OWNERS: &str = include_str!("../../../scenarios/randomized/swarm_owners.yaml");
 const SWARM_DAY: &str = include_str!("../../../scenarios/randomized/swarm_day.yaml");
 const SUBSCRIBERS: &str = include_str!("../../../scenarios/randomized/subscribers.yaml");
+const INPUTS: &str = include_str!("../../../scenarios/randomized/inputs.yaml");
 const CRASH: &str = include_str!("../../../scenarios/node/crash.yaml");
 const ERASURE: &str = include_str!("../../../scenarios/store/erasure.yaml");
 const STALE_FAILOVER: &str = include_str!("../../../scenarios/store/stale_replica.yaml");

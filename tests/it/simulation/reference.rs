@@ -18,7 +18,7 @@ static SCHEMA: LazyLock<Value> =
     LazyLock::new(|| serde_json::from_str(&Scenario::schema()).unwrap());
 
 /// The heading of each definition in the schema, in the order of the page.
-const SECTIONS: [(&str, &str); 23] = [
+const SECTIONS: [(&str, &str); 24] = [
     ("NodePlan", "Node"),
     ("CpuCosts", "CPU costs"),
     ("StorePlan", "Store"),
@@ -29,6 +29,7 @@ const SECTIONS: [(&str, &str); 23] = [
     ("ClientPlan", "Client"),
     ("CostsPlan", "Costs"),
     ("AgentsPlan", "Agents"),
+    ("InputsPlan", "Inputs"),
     ("ReusePlan", "Reuse"),
     ("ScriptStep", "Script step"),
     ("Action", "Action"),

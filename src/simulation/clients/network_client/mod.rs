@@ -2,7 +2,7 @@
 //! through random nodes, while it watches and queries the outputs. Between storms it leaves, so that
 //! the session can be evicted. Each result is recomputed for the version that it names.
 
-mod checks;
+pub(crate) mod checks;
 mod readers;
 
 use std::cell::{Cell, RefCell};
@@ -12,7 +12,6 @@ use futures_util::FutureExt;
 use futures_util::future::join3;
 use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
-use weir_node::NewSession;
 use weir_policy::ids::{SessionId, SystemVersion, UpdateKey, UpdateSource};
 use weir_policy::invariants::Invariant;
 use weir_protocol::stream::watch::Watch;
@@ -32,6 +31,7 @@ use crate::clients::network_client::checks::{
     Comparison, Expectation, check_outputs, check_states,
 };
 use crate::clients::network_client::readers::Reported;
+use crate::clients::opening::open_session;
 use crate::clients::pool::MachinePool;
 use crate::scenario::session_plan::CostsPlan;
 use crate::trace::Trace;
@@ -134,18 +134,9 @@ impl NetworkClient {
     }
 
     async fn open(&self) -> SessionId {
-        loop {
-            let process = self.machines.process().await;
-            let PreparedSession { solver, stream, warnings } = (self.prepare)();
-            let open = process.node.open(NewSession { solver, stream, warnings, subscriber: None });
-            let request = self.machines.request(&process, None, || Label::new("Open"), open);
-            if let Some(Ok(opened)) = request.await {
-                self.trace.name_session(opened.session, &self.name);
-                self.machines.record_creation(opened.session);
-                return opened.session;
-            }
-            self.clock.sleep(POLL_INTERVAL).await;
-        }
+        let session = open_session(&self.machines, &self.clock, &self.prepare).await;
+        self.trace.name_session(session, &self.name);
+        session
     }
 }
 

@@ -3,7 +3,8 @@
 use weir_policy::formats::Feature;
 use weir_policy::ids::{NodeId, SessionId};
 use weir_policy::invariants::Invariant::FeaturesWaitForUpgrades;
-use weir_protocol::storage::record::SessionRecord;
+use weir_protocol::storage::record::{SessionRecord, UpdateRecord, updates_from_bytes};
+use weir_solver::Network;
 use weir_store::StorageError;
 
 use super::replication::Undo;
@@ -52,13 +53,30 @@ impl Contents {
 }
 
 fn uses(feature: Feature, session: SessionId, entry: &SessionEntry) -> bool {
-    SessionRecord::from_bytes(session, &entry.checkpoint).is_ok_and(|record| match feature {
-        Feature::Networks => record.checkpoint.network.is_some(),
+    let checkpoint = SessionRecord::from_bytes(session, &entry.checkpoint);
+    let log = entry.updates.iter().filter_map(|record| updates_from_bytes(session, record).ok());
+    checkpoint.is_ok_and(|record| checkpoint_uses(feature, &record))
+        || log.flat_map(|logged| logged.updates).any(|update| update_uses(feature, &update))
+}
+
+fn checkpoint_uses(feature: Feature, record: &SessionRecord) -> bool {
+    let network = record.checkpoint.network.as_ref();
+    match feature {
+        Feature::Networks => network.is_some(),
         Feature::Inputs => {
-            record.stream.min_reporters.is_some()
-                || record.checkpoint.network.is_some_and(|network| network.has_inputs())
+            record.stream.min_reporters.is_some() || network.is_some_and(Network::has_inputs)
         }
-    })
+    }
+}
+
+fn update_uses(feature: Feature, update: &UpdateRecord) -> bool {
+    match feature {
+        Feature::Networks => update.delta.network_edits().is_some(),
+        Feature::Inputs => {
+            update.delta.input_edits().is_some()
+                || update.report.as_ref().is_some_and(|report| !report.inputs.is_empty())
+        }
+    }
 }
 
 impl Store {

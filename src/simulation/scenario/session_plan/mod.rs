@@ -20,6 +20,7 @@ use weir_solver::{MethodName, Options, PreconditionerName};
 use crate::scenario::agents_plan::AgentsPlan;
 use crate::scenario::duration::ScenarioDuration;
 use crate::scenario::error::ScenarioError;
+use crate::scenario::inputs_plan::InputsPlan;
 use crate::scenario::node_name::{self, NodeName};
 use crate::scenario::script_plan::{Action, ScriptStep};
 use crate::scenario::serde_defaults::{is_default, serialize_non_default};
@@ -89,6 +90,10 @@ pub struct SessionPlan {
     /// `client.reconnects_after`, and cannot be combined with `costs`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub agents: Option<AgentsPlan>,
+    /// For a `network`: makes the session live, with inputs that agents report and bridges set.
+    /// Replaces `costs`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub inputs: Option<InputsPlan>,
     /// Makes the session live and named, with a client that deletes it and uses its name again.
     /// Replaces `client`, `costs`, `agents` and `script`.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -417,6 +422,11 @@ impl SessionPlan {
         self.tolerance.unwrap_or(Options::default().tolerance)
     }
 
+    fn agent_time_to_live(&self) -> Option<Duration> {
+        let of_agents = self.agents.as_ref().and_then(AgentsPlan::time_to_live);
+        of_agents.or(self.inputs.as_ref().and_then(InputsPlan::time_to_live))
+    }
+
     /// Returns the streaming options with which a simulated client opens its session, such as the
     /// verification interval, the time budget and whether the session stays live.
     pub fn stream_options(&self) -> StreamOptions {
@@ -434,12 +444,12 @@ impl SessionPlan {
             time_budget: self.time_budget.map(|budget| budget.0),
             max_x_partial_entries: PartialXLimit::AtMost(4),
             update_every: self.update_every.map_or(UpdateEvery::Auto, UpdateEvery::Every),
-            live: self.costs.is_some() || self.agents.is_some() || is_opened,
+            live: self.costs.is_some() || self.agents.is_some() || is_opened || self.is_network(),
             name: SessionName::new(&self.name).filter(|_| is_opened || self.named),
             persistent,
             feeds: feed.into_iter().filter(|_| is_opened).map(cursor).collect(),
             cost_aggregation: self.agents.as_ref().and_then(AgentsPlan::aggregation),
-            agent_time_to_live: self.agents.as_ref().and_then(AgentsPlan::time_to_live),
+            agent_time_to_live: self.agent_time_to_live(),
             // The session must outlive a disconnect if the client reconnects. A persistent one does anyway.
             linger: self.client.reconnects_after.filter(|_| !persistent).map(|_| LINGER),
             ..defaults

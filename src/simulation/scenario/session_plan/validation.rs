@@ -46,6 +46,25 @@ impl SessionPlan {
         Err(ScenarioError::Agents { session: self.name.clone(), requirement })
     }
 
+    pub(crate) fn validate_inputs(&self) -> Result<(), ScenarioError> {
+        let Some(inputs) = &self.inputs else { return Ok(()) };
+        let has_other_client = self.costs.is_some()
+            || self.agents.is_some()
+            || self.reuse.is_some()
+            || !self.script.is_empty();
+
+        let requirement = if !self.is_network() {
+            "a `network` as the `system`"
+        } else if has_other_client {
+            "a session without `costs`, `agents`, `reuse` and `script`"
+        } else if let Some(requirement) = inputs.unmet_requirement() {
+            requirement
+        } else {
+            return Ok(());
+        };
+        Err(ScenarioError::Inputs { session: self.name.clone(), requirement })
+    }
+
     /// Checks that a network's session has only the settings that its client follows.
     /// `is_supported` is whether the scenario has synchronous durability and no validators.
     pub(crate) fn validate_network(&self, is_supported: bool) -> Result<(), ScenarioError> {
@@ -54,8 +73,8 @@ impl SessionPlan {
 
         let requirement = if !(6..=60).contains(&buses) {
             "6 to 60 `buses`"
-        } else if !self.costs.is_some_and(CostsPlan::is_plain) {
-            "`costs` with only `starts_at`, `every`, `updates`, `burst` and `magnitude`"
+        } else if self.inputs.is_none() && !self.costs.is_some_and(CostsPlan::is_plain) {
+            "`inputs`, or `costs` with only `starts_at`, `every`, `updates`, `burst` and `magnitude`"
         } else if self.client != plain_client || !self.memory_faults.is_empty() {
             "a session without `client` and `memory_faults`"
         } else if !is_supported {
