@@ -116,10 +116,26 @@ pub enum SeededBug {
     RejectsUpdateInDoubt,
     /// A node uses a feature as soon as the peers that it knows support it, without asking the store.
     TrustsKnownPeers,
+    /// An agent's value replaces its previous one, even if that has a later timestamp.
+    IgnoresReportOrder,
+    /// An update sets an input, even if that has a value with a later timestamp.
+    IgnoresInputOrder,
+    /// A restored session has lost the timestamps with which clients have set its inputs.
+    ForgetsInputTimes,
+    /// The active agents decide an input, however few of its agents they are.
+    IgnoresQuorum,
+    /// A restored session has lost how many agents each input has had.
+    ForgetsFleet,
+    /// Outputs never say that they rest on doubtful inputs.
+    HidesDoubtfulInputs,
+    /// A session never checks whether its agents have stopped reporting.
+    OverlooksDeadAgents,
+    /// A restored session counts the time for which it had no owner toward its agents' silence.
+    CountsDowntimeAsSilence,
 }
 
 impl SeededBug {
-    pub const ALL: [Self; 49] = [
+    pub const ALL: [Self; 57] = [
         Self::AcknowledgesTooEarly,
         Self::PersistsTooLate,
         Self::SkipsDeduplication,
@@ -169,5 +185,13 @@ impl SeededBug {
         Self::ForgetsQueuedUpdates,
         Self::RejectsUpdateInDoubt,
         Self::TrustsKnownPeers,
+        Self::IgnoresReportOrder,
+        Self::IgnoresInputOrder,
+        Self::ForgetsInputTimes,
+        Self::IgnoresQuorum,
+        Self::ForgetsFleet,
+        Self::HidesDoubtfulInputs,
+        Self::OverlooksDeadAgents,
+        Self::CountsDowntimeAsSilence,
     ];
 }

@@ -103,11 +103,16 @@ pub struct Session {
 
 impl Session {
     pub fn new(
-        seed: SessionSeed,
+        mut seed: SessionSeed,
         environment: Environment,
         config: &NodeConfig,
         links: SessionLinks,
     ) -> Self {
+        let mut seeded_bugs = SeededBugs::new(&environment);
+        if cfg!(debug_assertions) {
+            seeded_bugs.filter_seed(&mut seed, environment.clock.wall());
+        }
+
         let id = seed.session;
         let mut publisher =
             Publisher::new(id, seed.stream.name, environment.clone(), config.max_history_bytes);
@@ -143,7 +148,7 @@ impl Session {
             state: State::new(seed, context),
             publisher,
             timers: BTreeMap::new(),
-            seeded_bugs: SeededBugs::new(&environment),
+            seeded_bugs,
             environment,
         }
     }

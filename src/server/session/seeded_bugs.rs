@@ -2,17 +2,22 @@
 //! effects. They are active only in debug builds.
 
 use std::mem;
+use std::sync::Arc;
 
 use tokio::sync::oneshot;
 use weir_policy::ids::FrameSequence;
+use weir_policy::reports::Reports;
+use weir_policy::reports::membership::Interruptions;
 use weir_policy::verification::RowFaults;
 use weir_protocol::stream::frame::FrameBody;
+use weir_protocol::values::timestamp::Timestamp;
 use weir_runtime::environment::Environment;
 use weir_runtime::seeded_bug::SeededBug;
 
-use crate::effect::{Effect, Input};
-use crate::messages::StoreWrite;
+use crate::effect::{Effect, Input, Timer};
+use crate::messages::{SessionSeed, StoreWrite};
 use crate::query::{ProbeResult, QueryResult, SolutionState};
+use crate::solve::{SourcedUpdate, UpdateContent};
 
 /// Injects at most one deliberate bug into a session by tampering with its inputs and effects, to
 /// test that the simulator detects it.
@@ -22,7 +27,7 @@ pub(crate) struct SeededBugs {
     is_on_worker: bool,
     /// Requests held back until the next one arrives, to simulate a lost wakeup.
     delayed: Vec<Input>,
-    /// Fake store acknowledgements for writes that have not completed.
+    /// Inputs that nothing has sent yet, such as acknowledgements of writes that have not completed.
     premature: Vec<Input>,
 }
 
@@ -30,6 +35,34 @@ impl SeededBugs {
     pub(crate) fn new(environment: &Environment) -> Self {
         let bug = SeededBug::ALL.into_iter().find(|bug| environment.has_seeded_bug(*bug));
         Self { bug, is_on_worker: false, delayed: vec![], premature: vec![] }
+    }
+
+    /// Applies the deliberately injected bug, if any, to the state with which a session starts at the
+    /// time `now`.
+    pub(crate) fn filter_seed(&mut self, seed: &mut SessionSeed, now: Timestamp) {
+        let Some(bug) = self.bug else { return };
+        match (&mut seed.restored, bug) {
+            (_, SeededBug::IgnoresQuorum) => seed.stream.min_reporters = Some(1),
+            (Some(restored), SeededBug::ForgetsFleet | SeededBug::ForgetsInputTimes) => {
+                restored.reports = corrupt_reports(&restored.reports, bug);
+            }
+            (Some(restored), SeededBug::CountsDowntimeAsSilence) => {
+                let lapses = Vec::from_iter(restored.reports.members.lapses(
+                    seed.stream.agent_time_to_live,
+                    usize::MAX,
+                    &Interruptions::starting_at(0),
+                    now.unix_microseconds,
+                ));
+                self.premature.extend(lapses.into_iter().map(|lapse| {
+                    let updates = vec![SourcedUpdate::from_report(lapse)];
+                    // The session drops updates for whose verdicts no caller waits.
+                    let (reply_to, verdicts) = oneshot::channel();
+                    mem::forget(verdicts);
+                    Input::Updates { updates, span: None, reply_to }
+                }));
+            }
+            _ => {}
+        }
     }
 
     /// Applies the deliberately injected bug, if any, to an event bound for the session. Returns
@@ -47,6 +80,14 @@ impl SeededBugs {
             (Input::Updates { updates, .. }, SeededBug::SkipsDeduplication) => {
                 for update in updates.iter_mut() {
                     update.source = None;
+                }
+            }
+            (
+                Input::Updates { updates, .. },
+                SeededBug::IgnoresReportOrder | SeededBug::IgnoresInputOrder,
+            ) => {
+                for update in updates.iter_mut() {
+                    drop_timestamp(&mut update.content, bug);
                 }
             }
             (Input::Updates { reply_to, .. }, SeededBug::DropsReply) if self.is_on_worker => {
@@ -70,7 +111,7 @@ impl SeededBugs {
         }
     }
 
-    /// Takes the next fake store acknowledgement, if any.
+    /// Takes the next input that nothing has sent yet, if any.
     pub(crate) fn pop_premature(&mut self) -> Option<Input> {
         self.premature.pop()
     }
@@ -82,7 +123,10 @@ impl SeededBugs {
         effects.retain_mut(|effect| {
             match (effect, bug) {
                 (Effect::RunQuantum(_), _) => self.is_on_worker = true,
-                (Effect::DeleteStored, SeededBug::LeaksRecords) => return false,
+                (Effect::DeleteStored, SeededBug::LeaksRecords)
+                | (Effect::SetTimer(Timer::AgentExpiry, _), SeededBug::OverlooksDeadAgents) => {
+                    return false;
+                }
                 (Effect::Subscribe { subscribe, .. }, SeededBug::ResumesOneTooLate) => {
                     subscribe.from = subscribe.from.map(FrameSequence::next);
                 }
@@ -110,9 +154,40 @@ impl SeededBugs {
     }
 }
 
-/// As a deliberate bug for the simulator to detect, hides the faulty rows that a verification
-/// found, invents one, or gives a result the wrong version.
+/// Returns `reports` without the timestamps of clients, or without the sizes of the fleets.
+fn corrupt_reports(reports: &Reports, bug: SeededBug) -> Reports {
+    let mut votes = reports.votes().clone();
+    let mut records = reports.records().clone();
+    if bug == SeededBug::ForgetsInputTimes {
+        records.clear();
+    } else {
+        for decision in votes.values_mut().filter_map(|votes| votes.decision.as_mut()) {
+            decision.fleet = 1;
+        }
+    }
+
+    let Reports { slots, latest, members, .. } = reports.clone();
+    Reports::from_parts(votes, records, slots, latest, members)
+}
+
+fn drop_timestamp(content: &mut UpdateContent, bug: SeededBug) {
+    match (content, bug) {
+        (UpdateContent::Report(report), SeededBug::IgnoresReportOrder) => report.sent_at = None,
+        (UpdateContent::Edits(update), SeededBug::IgnoresInputOrder)
+            if update.input_edits().is_some() =>
+        {
+            Arc::make_mut(update).input_edits_mut().time = None;
+        }
+        _ => {}
+    }
+}
+
+/// As a deliberate bug for the simulator to detect, hides doubtful inputs or the faulty rows that a
+/// verification found, invents one, or gives a result the wrong version.
 fn corrupt_query_result(result: &mut QueryResult, bug: SeededBug) {
+    if let (QueryResult::Outputs(outputs), SeededBug::HidesDoubtfulInputs) = (&mut *result, bug) {
+        outputs.doubtful_inputs = 0;
+    }
     let mislabeled = match (&mut *result, bug) {
         (QueryResult::Outputs(outputs), SeededBug::MislabelsOutputs) => {
             Some(&mut outputs.system_version)

@@ -8,7 +8,8 @@ use weir_simulation::runner;
 use weir_simulation::scenario::Scenario;
 
 use super::{
-    ERASURE, MEMORY_CORRUPTION, MIXED_FAULTS, STALE_FAILOVER, SUBSCRIBERS, SWARM_DAY, SWARM_OWNERS,
+    ERASURE, INPUTS, MEMORY_CORRUPTION, MIXED_FAULTS, STALE_FAILOVER, SUBSCRIBERS, SWARM_DAY,
+    SWARM_OWNERS,
 };
 use crate::support::simulation::BYZANTINE;
 use crate::support::sweep::sample_or_full;
@@ -52,6 +53,34 @@ const INTERRUPTED_CREATION: &str =
     include_str!("../cases/simulations/creation-interrupted-after-binding-1.yaml");
 const BACKPRESSURE: &str = include_str!("../../../scenarios/storms/backpressure.yaml");
 
+/// Unlike `inputs.yaml`, this has no session with a time to live, which would notice a bug first.
+const METERS: &str = "
+name: agents fail during an outage
+time_limit: 600 s
+node: { store: {} }
+sessions:
+  - name: meters
+    system: { kind: network, buses: 6 }
+    inputs: { honest: 3, byzantine: 2, rounds: 4, every: 2 s, agents_fail: true }
+faults: [{ at: 9 s, kind: crash, duration: 12 s }]
+";
+
+/// A late value must follow a restore closely, so this has several.
+const BRIDGE: &str = "
+name: a bridge sends readings during crashes
+time_limit: 60 s
+node: { store: {} }
+sessions:
+  - name: bridged
+    system: { kind: network, buses: 6 }
+    inputs: { honest: 1, bridges: 1, rounds: 12, every: 100 ms }
+faults:
+  - { at: 350 ms, kind: crash }
+  - { at: 550 ms, kind: crash }
+  - { at: 750 ms, kind: crash }
+  - { at: 950 ms, kind: crash }
+";
+
 /// The outage is long enough for the session to give up the updates that wait for the store.
 const STORM_IN_OUTAGE: &str = "
 name: a storm during an outage of the store
@@ -83,7 +112,7 @@ macro_rules! seeded_bugs {
 seeded_bugs! {
     acknowledges_too_early: AcknowledgesTooEarly breaks AcknowledgedUpdatesSurvive in MIXED_FAULTS at 18;
     persists_too_late: PersistsTooLate breaks PendingUpdatesPersist in INTERVAL at 1;
-    trusts_known_peers: TrustsKnownPeers breaks FeaturesWaitForUpgrades in UPGRADES at 1;
+    trusts_known_peers: TrustsKnownPeers breaks FeaturesWaitForUpgrades in UPGRADES at 4;
     skips_deduplication: SkipsDeduplication breaks UpdatesApplyOnce in MIXED_FAULTS at 1;
     resumes_one_too_late: ResumesOneTooLate breaks FramesAreNumbered in MIXED_FAULTS at 1;
     drops_frames: DropsFrames breaks FramesAreNumbered in MIXED_FAULTS at 1;
@@ -130,6 +159,14 @@ seeded_bugs! {
     ignores_window: IgnoresWindow breaks QueuesAreBounded in BACKPRESSURE at 1;
     forgets_queued_updates: ForgetsQueuedUpdates breaks StormsDrain in STORM_IN_OUTAGE at 1;
     rejects_update_in_doubt: RejectsUpdateInDoubt breaks UpdatesApplyOnce in STORM_IN_OUTAGE at 1;
+    ignores_report_order: IgnoresReportOrder breaks InputsHaveNewestValues in INPUTS at 1;
+    ignores_input_order: IgnoresInputOrder breaks InputsHaveNewestValues in INPUTS at 1;
+    forgets_input_times: ForgetsInputTimes breaks InputsHaveNewestValues in BRIDGE at 1;
+    ignores_quorum: IgnoresQuorum breaks FalseReportsAreMasked in INPUTS at 1;
+    forgets_fleet: ForgetsFleet breaks FalseReportsAreMasked in INPUTS at 1;
+    hides_doubtful_inputs: HidesDoubtfulInputs breaks DoubtfulInputsAreCounted in METERS at 4;
+    overlooks_dead_agents: OverlooksDeadAgents breaks OnlyDeadAgentsFallSilent in METERS at 1;
+    counts_downtime_as_silence: CountsDowntimeAsSilence breaks OnlyDeadAgentsFallSilent in METERS at 1;
 }
 
 /// Tries `known_seed` first. If a change to the simulated code has moved the failure, searches for
