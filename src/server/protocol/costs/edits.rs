@@ -7,6 +7,7 @@ use serde_json::json;
 use weir_solver::{Assignments, Change, EdgeChange, Update};
 
 use crate::network::edges::{Edges, GroundedNode, name_after_ends};
+use crate::network::entries::SparseMatrix;
 use crate::network::inputs::{Input, NamedValues, validate_inputs};
 use crate::network::outputs::{LimitUpdate, add_limits};
 use crate::parse::limits::MAX_EDITS;
@@ -71,14 +72,6 @@ pub struct Edits<Header> {
 #[derive(Debug, Deserialize, JsonSchema)]
 pub struct SparseVector {
     pub indices: Ids,
-    pub values: Numbers<f64>,
-}
-
-/// Positions in `A`, and one value for each.
-#[derive(Debug, Deserialize, JsonSchema)]
-pub struct SparseMatrix {
-    pub rows: Ids,
-    pub cols: Ids,
     pub values: Numbers<f64>,
 }
 
@@ -268,32 +261,5 @@ impl SparseVector {
         for (row, value) in self.indices.into_ids().zip(self.values.0) {
             update.edit_b(row, change(value), None);
         }
-    }
-}
-
-impl SparseMatrix {
-    pub(crate) fn check(&self, field: &str, findings: &mut Findings) -> usize {
-        let length = self.values.0.len();
-        let rows = self.rows.count();
-        findings.check_length(format_args!("/{field}/cols"), self.cols.count(), rows, "row index");
-        findings.check_length(format_args!("/{field}/values"), length, rows, "index");
-        length
-    }
-
-    fn to_triplets(&self) -> Option<Vec<(u32, u32, f64)>> {
-        let positions = self.rows.as_indices()?.iter().zip(self.cols.as_indices()?);
-        Some(
-            positions.zip(&self.values.0).map(|((&row, &col), &value)| (row, col, value)).collect(),
-        )
-    }
-
-    fn add_edits(self, change: impl Fn(f64) -> Change, update: &mut Update) {
-        let mut cols = self.cols.into_ids();
-        let mut values = self.values.0.into_iter();
-        self.rows.into_ids().for_each(|row| {
-            if let (Some(col), Some(value)) = (cols.next(), values.next()) {
-                update.edit_entry(row, col, change(value), None);
-            }
-        });
     }
 }

@@ -13,7 +13,7 @@ mod report;
 mod response;
 mod update;
 
-pub use edits::{EditCounts, Edits, SparseMatrix, SparseVector};
+pub use edits::{EditCounts, Edits, SparseVector};
 pub use input_values::{InputValues, read_input_values};
 pub use lines::{Line, LineBuffer};
 pub use receipt::{CurrentValues, Layout, Receipt};
@@ -26,6 +26,7 @@ use schemars::JsonSchema;
 pub use update::{CostUpdate, Propagation, Target, Time, UpdateBody, idempotency_key};
 use weir_policy::ids::{SessionName, UpdateKey};
 
+pub use crate::network::entries::SparseMatrix;
 use crate::parse::Json;
 pub use crate::parse::limits::{MAX_EDITS, MAX_NAME_BYTES};
 use crate::problem::{Problem, ProblemKind};

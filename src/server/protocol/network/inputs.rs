@@ -9,7 +9,7 @@ use serde::de::{Deserializer, Error, MapAccess, Visitor};
 use weir_policy::reports::membership::MAX_AGENTS;
 use weir_solver::Network;
 
-use crate::costs::SparseMatrix;
+use crate::network::entries::SparseMatrix;
 use crate::parse::Findings;
 use crate::parse::limits::MAX_EDITS;
 use crate::values::id::{EdgeId, Name};
