@@ -22,6 +22,8 @@ struct Session {
     /// The value of the input `breaker`, once it has been set.
     breaker: Option<f64>,
     now: i64,
+    /// By how much the node's clock has been set since the session started.
+    clock_correction: i64,
 }
 
 impl Session {
@@ -36,7 +38,11 @@ impl Session {
 
     fn apply(&mut self, report: CostReport) -> Result<(), ReportError> {
         let mut report = CostReport { received_at: self.now, ..report };
-        if self.reports.check(&mut report, self.b.len(), MAX_MEMBERS)?.is_some() {
+        if self
+            .reports
+            .check(&mut report, self.b.len(), MAX_MEMBERS, self.now + self.clock_correction)?
+            .is_some()
+        {
             return Ok(());
         }
         let (update, votes) = self.reports.merge(&report, self.rules);
@@ -292,4 +298,16 @@ fn input_that_has_never_had_a_quorum_stays_doubtful_after_a_withdrawal() {
     session.apply(CostReport { withdraws: true, ..report("faulty", vec![]) }).unwrap();
 
     assert_eq!((session.breaker, session.reports.doubtful_count()), (None, 1));
+}
+
+#[test]
+fn report_is_accepted_after_the_server_and_its_agent_are_set_back_together() {
+    let mut session = Session::new(CostAggregation::Median, None);
+    for (value, correction) in [(1.0, 0), (2.0, -3_600), (3.0, -3_600)] {
+        session.clock_correction = correction * SECOND;
+        let sent_at = Some(session.now + session.clock_correction);
+        session.apply(CostReport { sent_at, ..report("meter", vec![(0, value)]) }).unwrap();
+        assert_eq!(session.b[0], value);
+        session.wait(1);
+    }
 }

@@ -107,7 +107,7 @@ impl Reports {
 
     /// Validates `report` for a system with `order` unknowns and at most `max_agents` active agents.
     /// If it is a duplicate, returns the version at which it was applied. Otherwise, removes its
-    /// outdated values. O(costs log costs).
+    /// outdated values. `now` is by the node's clock. O(costs log costs).
     ///
     /// # Errors
     /// See [`ReportError`].
@@ -116,6 +116,7 @@ impl Reports {
         report: &mut CostReport,
         order: usize,
         max_agents: usize,
+        now: i64,
     ) -> Result<Option<SystemVersion>, ReportError> {
         let CostReport { agent, signature, .. } = &*report;
         let key = match report.author {
@@ -140,7 +141,7 @@ impl Reports {
         if let Some(version) = self.find_duplicate(report) {
             return Ok(Some(version));
         }
-        self.drop_outdated(report)?;
+        self.drop_outdated(report, now)?;
 
         self.members.check(report, max_agents)?;
         if let Some(key) = key

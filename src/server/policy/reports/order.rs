@@ -25,18 +25,23 @@ impl Reports {
         is_same.then_some(latest.version)
     }
 
-    /// Removes those values from `report` for which its agent has sent newer ones.
+    /// Removes those values from `report` for which its agent has sent newer ones, and notes whether it is
+    /// late. `now` is by the node's clock.
     ///
     /// # Errors
     /// [`ReportError::Outdated`] if none is left, or if a late report would withdraw newer values.
-    pub(super) fn drop_outdated(&self, report: &mut CostReport) -> Result<(), ReportError> {
+    pub(super) fn drop_outdated(
+        &self,
+        report: &mut CostReport,
+        now: i64,
+    ) -> Result<(), ReportError> {
+        report.is_late = false;
         let Some((latest, sent_at)) = self.latest.get(&report.agent).zip(report.sent_at) else {
             return Ok(());
         };
-        let now = report.received_at;
+        report.is_late = is_late(sent_at, latest.sent_at, now);
         // Two signed reports with the same timestamp could be replayed to overwrite each other.
-        let is_overtaken = is_late(sent_at, latest.sent_at, now);
-        let loses_ties = is_overtaken || report.signature.is_some();
+        let loses_ties = report.is_late || report.signature.is_some();
         let precedes = |mark: i64| is_late(sent_at, mark, now) || (loses_ties && sent_at == mark);
         if !precedes(latest.sent_at) {
             return Ok(());
@@ -47,7 +52,7 @@ impl Reports {
         if !report.withdraws && !precedes(latest.floor) {
             report.retain_values(|id| !mark_of(id).is_some_and(precedes));
             if report.has_values() {
-                report.time_to_live = report.time_to_live.filter(|_| !is_overtaken);
+                report.time_to_live = report.time_to_live.filter(|_| !report.is_late);
                 return Ok(());
             }
         }
@@ -55,11 +60,8 @@ impl Reports {
     }
 
     pub(super) fn record_latest(&mut self, report: &CostReport, version: SystemVersion) {
-        let Some(sent_at) = report.sent_at else { return };
+        let Some(sent_at) = report.sent_at.filter(|_| !report.is_late) else { return };
         let previous = self.latest.get(&report.agent);
-        if previous.is_some_and(|latest| is_late(sent_at, latest.sent_at, report.received_at)) {
-            return;
-        }
 
         // A floor above a report that is not late is from a clock that has been set back.
         let floor = previous.map_or(StoredValue::NEVER, |latest| latest.floor.min(sent_at));

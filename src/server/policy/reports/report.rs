@@ -55,6 +55,9 @@ pub struct CostReport {
     /// Time at which the session applied the report, in microseconds since the Unix epoch. The
     /// session sets it.
     pub received_at: i64,
+    /// Whether the agent has already sent a later report. The session sets this too.
+    #[serde(default)]
+    pub is_late: bool,
     /// The result of authenticating the report. The session's owner always overwrites it, so a
     /// relaying node cannot forge it.
     pub author: Author,

@@ -74,7 +74,7 @@ fn random_reports_and_withdrawals_match_a_reference_model() {
         let others: BTreeSet<_> =
             model.iter().map(|(author, ..)| *author).filter(|author| *author != agent).collect();
         let is_full = others.len() == LIMIT && !costs.is_empty();
-        assert_eq!(reports.check(&mut report.clone(), 3, LIMIT).is_err(), is_full);
+        assert_eq!(reports.check(&mut report.clone(), 3, LIMIT, 0).is_err(), is_full);
         if is_full {
             rejected += 1;
             continue;
@@ -195,6 +195,7 @@ fn oldest_departed_agent_is_dropped_at_the_limit() {
         let report = CostReport { costs, ..withdrawal(agent) };
         record(&mut reports, &with_time(5, report), SystemVersion(agent as u64));
     }
-    let is_known = |agent| reports.check(&mut with_time(4, withdrawal(agent)), 1, LIMIT).is_err();
+    let is_known =
+        |agent| reports.check(&mut with_time(4, withdrawal(agent)), 1, LIMIT, 0).is_err();
     assert_eq!([0, 1, 2].map(is_known), [true, false, true]);
 }

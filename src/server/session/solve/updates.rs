@@ -360,7 +360,7 @@ impl Solve {
         located.map_err(|error| UpdateVerdict::Network(error.into()))?;
         let applied_version = self
             .reports
-            .check(report, self.solver.order(), rules.max_agents)
+            .check(report, self.solver.order(), rules.max_agents, rules.node_time.unix_microseconds)
             .map_err(UpdateVerdict::Report)?;
         applied_version
             .map_or(Ok(()), |system_version| Err(UpdateVerdict::Duplicate { system_version }))

@@ -14,6 +14,8 @@ pub(super) struct StoredReport<'a> {
     action: StoredAction,
     author: StoredAuthor,
     received_at: i64,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    is_late: bool,
     confidence: f64,
     withdraws: bool,
     costs: IndexedValues,
@@ -92,6 +94,7 @@ impl<'a> StoredReport<'a> {
             network_latency,
             signature,
             received_at,
+            is_late,
             author,
         } = report;
         Self {
@@ -99,6 +102,7 @@ impl<'a> StoredReport<'a> {
             action: StoredAction::new(action),
             author: StoredAuthor::new(author),
             received_at,
+            is_late,
             confidence,
             withdraws,
             costs: costs.iter().copied().collect(),
@@ -126,6 +130,7 @@ impl<'a> StoredReport<'a> {
             network_latency: self.network_latency,
             signature: self.signature,
             received_at: self.received_at,
+            is_late: self.is_late,
             author: self.author.decode(),
         })
     }
