@@ -4,10 +4,11 @@
 use weir_formats::numpy::{Archive, NumpyError, to_indices, to_values};
 use weir_policy::ids::{SessionName, UpdateSource};
 
-use crate::costs::edits::{Edits, SparseMatrix, SparseVector};
+use crate::costs::edits::{Edits, SparseVector};
 use crate::costs::update::Propagation;
 use crate::costs::{CostUpdate, MAX_EDITS, Receipt, Target};
 use crate::json::{FieldError, FieldErrors};
+use crate::network::entries::SparseMatrix;
 use crate::parse::{Findings, Numbers};
 use crate::problem::{Problem, ProblemKind};
 use crate::values::id::Ids;
