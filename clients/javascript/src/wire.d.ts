@@ -38,7 +38,7 @@ export interface components {
             session_id?: components["schemas"]["SessionName"] | null;
             /** @description Sends the update to all sessions that follow this feed, instead of to one session. */
             feed?: components["schemas"]["FeedName"] | null;
-            /** @description The time at which the update was sent, as an RFC 3339 string or milliseconds since the Unix epoch. With `update_id`, it orders the values that the sender sets, and lets the server reject a duplicate that arrives after the ID has been forgotten. */
+            /** @description The time at which the update was sent, as an RFC 3339 string or milliseconds since the Unix epoch. It orders the values of `inputs`. With `update_id`, it also orders the values that the sender sets, and lets the server reject a duplicate that arrives after the ID has been forgotten. */
             timestamp?: (string | number) | null;
             /** @description The sender's name. Together with `sequence` or `update_id` it forms an idempotency key, so that a retried update is applied only once. */
             source_node?: string | null;
@@ -75,6 +75,14 @@ export interface components {
             /** @description The grounded nodes among `add_nodes`. */
             ground?: components["schemas"]["GroundedNode"][] | null;
             add_edges?: components["schemas"]["Edges"] | null;
+            /** @description Inputs to remove. This field and the next two are applied in this order. */
+            remove_inputs?: string[] | null;
+            /** @description New inputs, and new definitions of existing ones. */
+            add_inputs?: components["schemas"]["Input"][] | null;
+            /** @description New values of inputs, by name. With a `timestamp`, a value is skipped if its input has a newer one, from any sender. */
+            inputs?: {
+                [key: string]: number;
+            } | null;
         };
         /** @description The name by which clients address a session: the `session_id` that its creator chose, or its internal ID. */
         SessionName: string;
@@ -162,7 +170,30 @@ export interface components {
             /** @description Short for `min` = −`limit` and `max` = `limit`. */
             limit?: (number | null)[] | null;
         };
-        /** @description An agent's current values for entries of `b`. The session merges the values of all agents. */
+        /** @description A named number on which the system depends. Entries of `A` and `b` and weights of edges have their own values, which other edits change. Inputs add to those entries, and multiply those weights. */
+        Input: {
+            /** @description A label, or the name of an edge or output. */
+            name: string;
+            /**
+             * Format: double
+             * @description Without it, an existing input keeps its value. A new one is then 1 if it has `matrix` or `edges`, and otherwise 0.
+             */
+            value?: number | null;
+            /** @description Adds the value, times a coefficient, to entries of `b`. Each is given by its label or, without labels, its index. */
+            b?: {
+                [key: string]: number;
+            } | null;
+            /** @description Adds the value, times these coefficients, to entries of `A`, in a system without edges. */
+            matrix?: components["schemas"]["SparseMatrix"] | null;
+            /** @description Multiplies the weights of these edges by the value. */
+            edges?: components["schemas"]["EdgeId"][] | null;
+            /**
+             * Format: int64
+             * @description How many active agents must report the input before it follows them. It overrides that of the session.
+             */
+            min_reporters?: number | null;
+        };
+        /** @description An agent's current values for entries of `b` and for inputs. The session merges the values of all agents. */
         CostReport: {
             /** @enum {string} */
             type: "cost_report";
@@ -173,6 +204,10 @@ export interface components {
             timestamp?: (string | number) | null;
             /** @description Distinct entries of `b`, and the agent's values for them. */
             local_costs?: components["schemas"]["SparseVector"] | null;
+            /** @description The agent's values for declared inputs, by name. */
+            inputs?: {
+                [key: string]: number;
+            } | null;
             /** @description Whether to withdraw all values that the agent has reported earlier. Without new values, the agent leaves the session. */
             withdraw?: boolean | null;
             /**
@@ -192,6 +227,16 @@ export interface components {
             time_to_live_ms?: number | null;
             /** @description Ed25519 signature of the report, in hexadecimal. Required if the server has a fixed list of agents. */
             signature?: string | null;
+        };
+        /**
+         * @description New values of inputs, by name. They are applied atomically.
+         * @example {
+         *       "load": 7.2,
+         *       "breaker": 0
+         *     }
+         */
+        InputValues: {
+            [key: string]: number;
         };
         /** @description A linear system as uploaded files: `matrix` and `vector`, or the resistor network that `edges`, `ground` and `inject` describe. */
         SystemUpload: {
@@ -288,6 +333,11 @@ export interface components {
              * @description Time of silence after which an agent expires and its values are withdrawn, in milliseconds. An agent can set its own. By default, agents do not expire, but are marked as `silent`.
              */
             agent_time_to_live_ms?: number | null;
+            /**
+             * Format: int64
+             * @description How many active agents must report an input or an entry of `b` before it follows them. An input can set its own. By default, a median or a trimmed mean needs half of the agents that it last had.
+             */
+            min_reporters?: number | null;
             /** @description Whether the session stays open after it is solved, and accepts updates. Default: `false`. */
             live?: boolean | null;
             /** @description Whether validators certify the session's solutions. Implies `live`. Default: `false`. */
@@ -389,6 +439,8 @@ export interface components {
             ground?: components["schemas"]["GroundedNode"][] | null;
             /** @description Named linear functions of `x`, in addition to the flows on `edges`. */
             outputs?: components["schemas"]["Output"][] | null;
+            /** @description Named numbers on which the system depends. `matrix`, `edges` and `vector` do not include them. */
+            inputs?: components["schemas"]["Input"][] | null;
             method?: components["schemas"]["MethodName"] | null;
             options?: components["schemas"]["Options"] | null;
             initial_guess?: components["schemas"]["Vector"] | null;
@@ -588,6 +640,8 @@ export interface components {
             ground?: components["schemas"]["GroundedNode"][] | null;
             /** @description Named linear functions of `x`, in addition to the flows on `edges`. */
             outputs?: components["schemas"]["Output"][] | null;
+            /** @description Named numbers on which the system depends. `matrix`, `edges` and `vector` do not include them. */
+            inputs?: components["schemas"]["Input"][] | null;
             method?: components["schemas"]["MethodName"] | null;
             options?: components["schemas"]["Options"] | null;
             initial_guess?: components["schemas"]["Vector"] | null;
@@ -720,6 +774,14 @@ export interface components {
             /** @description The grounded nodes among `add_nodes`. */
             ground?: components["schemas"]["GroundedNode"][] | null;
             add_edges?: components["schemas"]["Edges"] | null;
+            /** @description Inputs to remove. This field and the next two are applied in this order. */
+            remove_inputs?: string[] | null;
+            /** @description New inputs, and new definitions of existing ones. */
+            add_inputs?: components["schemas"]["Input"][] | null;
+            /** @description New values of inputs, by name. With a `timestamp`, a value is skipped if its input has a newer one, from any sender. */
+            inputs?: {
+                [key: string]: number;
+            } | null;
         };
         /**
          * @description A request for the derivatives of an edge's flow or of an output.
@@ -945,6 +1007,8 @@ export interface components {
             ground?: components["schemas"]["GroundedNode"][] | null;
             /** @description Named linear functions of `x`, in addition to the flows on `edges`. */
             outputs?: components["schemas"]["Output"][] | null;
+            /** @description Named numbers on which the system depends. `matrix`, `edges` and `vector` do not include them. */
+            inputs?: components["schemas"]["Input"][] | null;
             method?: components["schemas"]["MethodName"] | null;
             options?: components["schemas"]["Options"] | null;
             initial_guess?: components["schemas"]["Vector"] | null;
@@ -1048,7 +1112,7 @@ export interface components {
             session_id?: components["schemas"]["SessionName"] | null;
             /** @description Sends the update to all sessions that follow this feed, instead of to one session. */
             feed?: components["schemas"]["FeedName"] | null;
-            /** @description The time at which the update was sent, as an RFC 3339 string or milliseconds since the Unix epoch. With `update_id`, it orders the values that the sender sets, and lets the server reject a duplicate that arrives after the ID has been forgotten. */
+            /** @description The time at which the update was sent, as an RFC 3339 string or milliseconds since the Unix epoch. It orders the values of `inputs`. With `update_id`, it also orders the values that the sender sets, and lets the server reject a duplicate that arrives after the ID has been forgotten. */
             timestamp?: (string | number) | null;
             /** @description The sender's name. Together with `sequence` or `update_id` it forms an idempotency key, so that a retried update is applied only once. */
             source_node?: string | null;
@@ -1085,8 +1149,16 @@ export interface components {
             /** @description The grounded nodes among `add_nodes`. */
             ground?: components["schemas"]["GroundedNode"][] | null;
             add_edges?: components["schemas"]["Edges"] | null;
+            /** @description Inputs to remove. This field and the next two are applied in this order. */
+            remove_inputs?: string[] | null;
+            /** @description New inputs, and new definitions of existing ones. */
+            add_inputs?: components["schemas"]["Input"][] | null;
+            /** @description New values of inputs, by name. With a `timestamp`, a value is skipped if its input has a newer one, from any sender. */
+            inputs?: {
+                [key: string]: number;
+            } | null;
         };
-        /** @description An agent's current values for entries of `b`. The session merges the values of all agents. */
+        /** @description An agent's current values for entries of `b` and for inputs. The session merges the values of all agents. */
         CostReportMessage: {
             /** @description A client-chosen ID that is echoed in the response. */
             request_id?: (string | number) | null;
@@ -1107,6 +1179,10 @@ export interface components {
             timestamp?: (string | number) | null;
             /** @description Distinct entries of `b`, and the agent's values for them. */
             local_costs?: components["schemas"]["SparseVector"] | null;
+            /** @description The agent's values for declared inputs, by name. */
+            inputs?: {
+                [key: string]: number;
+            } | null;
             /** @description Whether to withdraw all values that the agent has reported earlier. Without new values, the agent leaves the session. */
             withdraw?: boolean | null;
             /**
@@ -1234,6 +1310,11 @@ export interface components {
             status: "accepted" | "duplicate" | "rejected";
             system_version?: components["schemas"]["SystemVersion"];
             position?: components["schemas"]["FeedPosition"];
+            /**
+             * Format: int64
+             * @description Number of the update's values that were skipped, because there are newer ones. Present if there are any.
+             */
+            superseded?: number;
             /** @enum {string} */
             durability?: "durable" | "pending";
             /** Format: int64 */
@@ -1318,10 +1399,10 @@ export interface components {
             current?: number;
         };
         /**
-         * @description A kind of API access that can be granted to a caller: `read`, `change`, `solve`, `metrics` or `admin`.
+         * @description A kind of API access that can be granted to a caller: `read`, `report`, `change`, `solve`, `metrics` or `admin`.
          * @enum {string}
          */
-        Permission: "read" | "change" | "solve" | "metrics" | "admin";
+        Permission: "read" | "change" | "solve" | "metrics" | "admin" | "report";
         /**
          * @description A resource that a tenant has a quota for, named as in `access.yaml`.
          * @enum {string}
@@ -1343,6 +1424,11 @@ export interface components {
             duplicates: number;
             /** Format: int64 */
             rejected: number;
+            /**
+             * Format: int64
+             * @description Number of values in the accepted updates that were skipped, because there are newer ones. Present if there are any.
+             */
+            superseded?: number;
             results: components["schemas"]["CostAcknowledgement"][];
         };
         /** @description A line of the NDJSON response to a stream of updates: one update's acknowledgement, or the final totals. */
@@ -1356,7 +1442,7 @@ export interface components {
             missed_feed_updates?: boolean;
             /**
              * Format: int64
-             * @description Number of reported entries of `b` that are stale or lack a quorum. Present if there are any.
+             * @description Number of inputs that are stale or lack a quorum. Present if there are any.
              */
             doubtful_inputs?: number;
             system_version: components["schemas"]["SystemVersion"];
@@ -2146,7 +2232,7 @@ export interface components {
             missed_feed_updates?: boolean;
             /**
              * Format: int64
-             * @description Number of reported entries of `b` that are stale or lack a quorum. Present if there are any.
+             * @description Number of inputs that are stale or lack a quorum. Present if there are any.
              */
             doubtful_inputs?: number;
             /** @description The latest system version for which `x` is known to meet the tolerance. */
@@ -2637,6 +2723,8 @@ export interface components {
                 /** Format: double */
                 max?: number;
             }[];
+            /** @description The other fields have their own values, without these inputs. */
+            inputs?: components["schemas"]["InputDocument"][];
         };
         /** @description A node whose entry of `x` is fixed. It absorbs any flow, so its entry of `b` is ignored. */
         Ground: {
@@ -2648,6 +2736,63 @@ export interface components {
              */
             potential: number;
         };
+        /** @description A named number on which the system depends, with its current value. */
+        InputDocument: {
+            name: string;
+            /** Format: double */
+            value: number | null;
+            /** @description The coefficient for each entry of `b`, by its label or, without labels, its index. */
+            b?: {
+                [key: string]: number;
+            };
+            /** @description The coefficients for entries of `A`. */
+            matrix?: {
+                rows: (number | string)[];
+                cols: (number | string)[];
+                values: number[];
+            };
+            /** @description The edges whose weights the value multiplies. */
+            edges?: (number | string)[];
+            /** Format: int64 */
+            min_reporters?: number;
+        };
+        /** @description A session's inputs at one version. */
+        InputsResponse: {
+            session_id: components["schemas"]["SessionName"];
+            system_version: components["schemas"]["SystemVersion"];
+            /** @description In the order of `names`. Without it, the declared inputs by name, and then the entries of `b` that agents report. */
+            inputs: components["schemas"]["InputStatus"][];
+        };
+        /** @description The value of an input, and what it rests on. */
+        InputStatus: {
+            /** @description For an entry of `b`, this is `b[label]` or, without labels, `b[index]`. */
+            name: string;
+            /** Format: double */
+            value: number;
+            /** @description The timestamp of the value or, without one, its time of arrival. Absent until a client has set the input or a quorum has reported it. */
+            time?: components["schemas"]["Timestamp"];
+            state: components["schemas"]["InputQuality"];
+            /** @description The agents that have a value for the input, by name. Empty for the holder of a signed link. */
+            reporters: components["schemas"]["Reporter"][];
+            /**
+             * Format: int64
+             * @description The input's own quorum, or else the session's.
+             */
+            min_reporters?: number;
+        };
+        /**
+         * @description Whether the value of an input can be relied on.
+         * @enum {string}
+         */
+        InputQuality: "good" | "stale" | "no_quorum";
+        /** @description An agent's latest value for an input. */
+        Reporter: {
+            node_id: string;
+            /** Format: double */
+            value: number;
+            /** @description Whether the agent is silent. Its value then counts only in a `sum`. */
+            silent: boolean;
+        };
         /** @description The values of a session's outputs at one version. */
         OutputsResponse: {
             session_id: components["schemas"]["SessionName"];
@@ -2656,7 +2801,7 @@ export interface components {
             converged: boolean;
             /**
              * Format: int64
-             * @description Number of reported entries of `b` that are stale or lack a quorum. Present if there are any.
+             * @description Number of inputs that are stale or lack a quorum. Present if there are any.
              */
             doubtful_inputs?: number;
             /** @description In the order of `names`; without it, the edges and then the other outputs. */
@@ -2765,6 +2910,11 @@ export interface components {
         SensitivitiesResponse: {
             session_id: components["schemas"]["SessionName"];
             system_version: components["schemas"]["SystemVersion"];
+            /**
+             * Format: int64
+             * @description Number of inputs that are stale or lack a quorum. Present if there are any.
+             */
+            doubtful_inputs?: number;
             /** @description The output `y`, with its current value. */
             output: components["schemas"]["OutputValue"];
             /** @description `∂y/∂bᵢ`, where ground balances the change. Unknowns in islands are omitted. */
@@ -2773,6 +2923,8 @@ export interface components {
             edges: components["schemas"]["EdgeSensitivity"][];
             /** @description `∂y/∂Aᵢⱼ` for the stored entries of a system without edges. */
             entries: components["schemas"]["EntrySensitivity"][];
+            /** @description `∂y/∂v` for the value `v` of an input. Inputs that act on an island are omitted. */
+            inputs?: components["schemas"]["InputSensitivity"][];
         };
         /** @description The derivative of an output with respect to an entry of `b`. */
         BSensitivity: {
@@ -2803,6 +2955,16 @@ export interface components {
             /**
              * Format: double
              * @description `∂y/∂Aᵢⱼ`: to first order, the change of the output `y` per unit added to the entry.
+             */
+            derivative: number;
+        };
+        /** @description The derivative of an output with respect to an input. */
+        InputSensitivity: {
+            /** @description The name of the input. */
+            input: string;
+            /**
+             * Format: double
+             * @description To first order, the change of the output `y` per unit added to the value of the input.
              */
             derivative: number;
         };
@@ -3143,6 +3305,11 @@ export interface components {
             converged?: boolean;
             /** @description Present if the session may have missed updates of a feed, so that `x` may solve a different system than its publishers intended. It remains until the system is replaced. */
             missed_feed_updates?: boolean;
+            /**
+             * Format: int64
+             * @description Number of inputs that are stale or lack a quorum. Present if there are any.
+             */
+            doubtful_inputs?: number;
             /** Format: int64 */
             unknowns: number;
             /** Format: int64 */
@@ -3444,6 +3611,11 @@ export interface components {
             status: "accepted" | "duplicate" | "rejected";
             system_version?: components["schemas"]["SystemVersion"];
             position?: components["schemas"]["FeedPosition"];
+            /**
+             * Format: int64
+             * @description Number of the update's values that were skipped, because there are newer ones. Present if there are any.
+             */
+            superseded?: number;
             /** @enum {string} */
             durability?: "durable" | "pending";
             /** Format: int64 */
@@ -3466,6 +3638,11 @@ export interface components {
             duplicates: number;
             /** Format: int64 */
             rejected: number;
+            /**
+             * Format: int64
+             * @description Number of values in the accepted updates that were skipped, because there are newer ones. Present if there are any.
+             */
+            superseded?: number;
             /** @description The error that ended the stream. Absent if the client ended it. */
             problem?: components["schemas"]["Problem"];
         };
@@ -3611,7 +3788,7 @@ export interface components {
             missed_feed_updates?: boolean;
             /**
              * Format: int64
-             * @description Number of reported entries of `b` that are stale or lack a quorum. Present if there are any.
+             * @description Number of inputs that are stale or lack a quorum. Present if there are any.
              */
             doubtful_inputs?: number;
             /** @description Present if `residual_norm` and `relative_residual` are upper bounds instead of measurements. */
@@ -3817,7 +3994,7 @@ export interface components {
             missed_feed_updates?: boolean;
             /**
              * Format: int64
-             * @description Number of reported entries of `b` that are stale or lack a quorum. Present if there are any.
+             * @description Number of inputs that are stale or lack a quorum. Present if there are any.
              */
             doubtful_inputs?: number;
             /** @description In a live session, the system version that `x` solves, and to which `criteria` and `current_state` refer. It may be earlier than `system_version`. A version that is superseded before it is solved or put to a vote gets no signal. */
@@ -3944,7 +4121,7 @@ export interface components {
             missed_feed_updates?: boolean;
             /**
              * Format: int64
-             * @description Number of reported entries of `b` that are stale or lack a quorum. Present if there are any.
+             * @description Number of inputs that are stale or lack a quorum. Present if there are any.
              */
             doubtful_inputs?: number;
             /**
@@ -4010,7 +4187,7 @@ export interface components {
             missed_feed_updates?: boolean;
             /**
              * Format: int64
-             * @description Number of reported entries of `b` that are stale or lack a quorum. Present if there are any.
+             * @description Number of inputs that are stale or lack a quorum. Present if there are any.
              */
             doubtful_inputs?: number;
             /**
@@ -4055,6 +4232,11 @@ export interface components {
             type: "outputs";
             /** @description With `outputs=limits`, those whose state has changed, or in a subscription's first such frame those that are not `within`. Otherwise, all that the subscriber has listed. */
             outputs: components["schemas"]["OutputValue"][];
+            /**
+             * Format: int64
+             * @description Number of inputs that are stale or lack a quorum. Present if there are any.
+             */
+            doubtful_inputs?: number;
         };
         /** @description Estimates of the entries that a subscriber lists in `follow`, for the frame's `system_version`, while a long solve has not reached that version. They are not part of `x`, so do not apply them to a copy of it. The frame repeats the previous `sequence`, and is neither replayed nor sent to a subscriber that is behind. */
         EstimatesFrame: {
@@ -4345,6 +4527,11 @@ export interface components {
             status: "accepted" | "duplicate" | "rejected";
             system_version?: components["schemas"]["SystemVersion"];
             position?: components["schemas"]["FeedPosition"];
+            /**
+             * Format: int64
+             * @description Number of the update's values that were skipped, because there are newer ones. Present if there are any.
+             */
+            superseded?: number;
             /** @enum {string} */
             durability?: "durable" | "pending";
             /** Format: int64 */
@@ -4472,6 +4659,11 @@ export interface components {
              * @description The number of outputs with limits that have no value without any case, because of an island.
              */
             base_undetermined: number;
+            /**
+             * Format: int64
+             * @description Number of inputs that are stale or lack a quorum. Present if there are any.
+             */
+            doubtful_inputs?: number;
         };
         /** @description A case that is invalid or has no solution. */
         CaseErrorLine: {
@@ -4528,7 +4720,9 @@ export type EdgeId = components['schemas']['EdgeId'];
 export type LimitUpdate = components['schemas']['LimitUpdate'];
 export type GroundedNode = components['schemas']['GroundedNode'];
 export type Edges = components['schemas']['Edges'];
+export type Input = components['schemas']['Input'];
 export type CostReport = components['schemas']['CostReport'];
+export type InputValues = components['schemas']['InputValues'];
 export type SystemUpload = components['schemas']['SystemUpload'];
 export type Options = components['schemas']['Options'];
 export type MethodName = components['schemas']['MethodName'];
@@ -4646,6 +4840,11 @@ export type MessageKind = components['schemas']['MessageKind'];
 export type ResidualHistoryResponse = components['schemas']['ResidualHistoryResponse'];
 export type SystemResponse = components['schemas']['SystemResponse'];
 export type Ground = components['schemas']['Ground'];
+export type InputDocument = components['schemas']['InputDocument'];
+export type InputsResponse = components['schemas']['InputsResponse'];
+export type InputStatus = components['schemas']['InputStatus'];
+export type InputQuality = components['schemas']['InputQuality'];
+export type Reporter = components['schemas']['Reporter'];
 export type OutputsResponse = components['schemas']['OutputsResponse'];
 export type BlockSolveResponse = components['schemas']['BlockSolveResponse'];
 export type ColumnSolution = components['schemas']['ColumnSolution'];
@@ -4658,6 +4857,7 @@ export type SensitivitiesResponse = components['schemas']['SensitivitiesResponse
 export type BSensitivity = components['schemas']['BSensitivity'];
 export type EdgeSensitivity = components['schemas']['EdgeSensitivity'];
 export type EntrySensitivity = components['schemas']['EntrySensitivity'];
+export type InputSensitivity = components['schemas']['InputSensitivity'];
 export type PictureResponse = components['schemas']['PictureResponse'];
 export type PictureKind = components['schemas']['PictureKind'];
 export type SessionLink = components['schemas']['SessionLink'];
