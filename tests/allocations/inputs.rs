@@ -76,7 +76,7 @@ fn size_of_a_network_covers_its_inputs() {
         request.assemble().unwrap().network.unwrap()
     };
     let mut too_small = vec![];
-    for system in systems(16) {
+    for system in systems(256) {
         let text = system.to_string();
         // The first call derives the parser's rules, which are then cached.
         let size = build(&text).memory_bytes();

@@ -177,6 +177,8 @@ export interface Input {
   /** The coefficients for entries of `A`, in a system without edges. */
   matrix?: { rows: Ids; cols: Ids; values: Numbers };
   edges?: readonly EdgeId[];
+  /** Whether only 0 and 1 are valid, as for a breaker. */
+  binary?: boolean;
   /** On a server, how many active agents must report the input before it follows them. */
   minReporters?: number;
 }

@@ -19,7 +19,16 @@ const TIME = rule('a Date, or milliseconds since 1970', time => {
   return Number.isFinite(milliseconds) && milliseconds >= 0 && milliseconds <= MAX_TIME_MS;
 });
 
-const INPUT = { name: NAME, value: optional(NUMBER), b: ANY, matrix: ANY, edges: ANY, minReporters: optional(QUORUM) };
+const BOOLEAN = rule('true or false', value => typeof value === 'boolean');
+const INPUT = {
+  name: NAME,
+  value: optional(NUMBER),
+  b: ANY,
+  matrix: ANY,
+  edges: ANY,
+  binary: optional(BOOLEAN),
+  minReporters: optional(QUORUM),
+};
 const MATRIX = { rows: listOf(ID), cols: listOf(ID), values: listOf(NUMBER) };
 
 /**
@@ -57,13 +66,14 @@ function toMatrixTerms(given, path, code) {
 export function toInputs(given, code) {
   return Array.from(listed(given), (input, k) => {
     const path = `inputs[${k}]`;
-    const { name, value, b, matrix, edges, minReporters } = checked(input, INPUT, path, code);
+    const { name, value, b, matrix, edges, binary, minReporters } = checked(input, INPUT, path, code);
     return {
       name,
       value: value ?? undefined,
       b: b == null ? undefined : Object.fromEntries(toNamedValues(b, `${path}.b`, code)),
       matrix: matrix == null ? undefined : toMatrixTerms(matrix, `${path}.matrix`, code),
       edges: edges == null ? undefined : toEdgeIds(edges, `${path}.edges`, code),
+      binary: binary || undefined,
       min_reporters: minReporters ?? undefined,
     };
   });

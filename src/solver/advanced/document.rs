@@ -52,6 +52,9 @@ pub struct InputDocument {
     /// The edges whose weights the value multiplies.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     edges: Vec<Id>,
+    /// Whether only 0 and 1 are valid.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    binary: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
     min_reporters: Option<u16>,
 }
@@ -253,12 +256,14 @@ impl From<Output> for OutputDocument {
 }
 
 impl From<InputDocument> for Input {
-    fn from(InputDocument { name, value, b, matrix, edges, min_reporters }: InputDocument) -> Self {
+    fn from(
+        InputDocument { name, value, b, matrix, edges, binary, min_reporters }: InputDocument,
+    ) -> Self {
         let b = b.into_iter().map(|(row, coefficient)| (row.into(), coefficient)).collect();
         let SparseMatrix { rows, cols, values } = matrix.unwrap_or_default();
         let positions = rows.into_iter().zip(cols);
         let entries = positions.zip(values).map(|((row, col), value)| (row, col, value)).collect();
-        Self { name, value, b, entries, edges, min_reporters }
+        Self { name, value, b, entries, edges, binary, min_reporters }
     }
 }
 
@@ -271,7 +276,7 @@ impl InputDocument {
         };
         let label = |id: Id| network.label(index(id));
 
-        let document = |Input { name, value, b, entries, edges, min_reporters }| {
+        let document = |Input { name, value, b, entries, edges, binary, min_reporters }| {
             let b = b.into_iter().map(|(row, coefficient)| (label(row).to_string(), coefficient));
             let edges = edges.into_iter().map(|edge| network.output_name(index(edge)).into());
             let mut matrix = SparseMatrix::default();
@@ -281,7 +286,15 @@ impl InputDocument {
                 matrix.values.push(coefficient);
             }
             let matrix = (!matrix.values.is_empty()).then_some(matrix);
-            Self { name, value, b: b.collect(), matrix, edges: edges.collect(), min_reporters }
+            Self {
+                name,
+                value,
+                b: b.collect(),
+                matrix,
+                edges: edges.collect(),
+                binary,
+                min_reporters,
+            }
         };
         network.input_definitions().into_iter().map(document).collect()
     }

@@ -26,7 +26,7 @@ use crate::error::Error;
 use crate::sparse::csr::LinearSystem;
 #[cfg(feature = "serde")]
 use crate::types::network::NetworkDefinition;
-use crate::types::network::{Id, Limits, NetworkError, NetworkField};
+use crate::types::network::{Id, Limits, MAX_NAME_BYTES, NetworkError, NetworkField};
 use crate::types::update::MAX_VALUE;
 
 pub(crate) use cancellation::{apply_update, resolve_additions};
@@ -104,7 +104,7 @@ struct PlainOutputs {
 
 impl Network {
     /// Maximum length of a label, or of the name of an edge or output, in bytes.
-    pub const MAX_NAME_BYTES: usize = 256;
+    pub const MAX_NAME_BYTES: usize = MAX_NAME_BYTES;
     /// Maximum number of outputs that are not edges.
     pub const MAX_OUTPUTS: usize = 1 << 16;
     /// Maximum total number of terms in those outputs.

@@ -1,6 +1,6 @@
 //! [`Input`]: a named number on which a system depends, and the edits of inputs.
 
-use crate::types::network::Id;
+use crate::types::network::{Id, MAX_NAME_BYTES};
 
 /// Estimated memory of an input, without its name and its terms.
 pub(crate) const BYTES_PER_INPUT: usize = 176;
@@ -39,6 +39,8 @@ pub struct Input {
     pub entries: Vec<(Id, Id, f64)>,
     /// The edges whose weights the value multiplies.
     pub edges: Vec<Id>,
+    /// Whether the input is a state, such as that of a breaker, for which only 0 and 1 are valid.
+    pub binary: bool,
     /// How many agents must report the input before a server changes it. The solver only stores this.
     pub min_reporters: Option<u16>,
 }
@@ -74,6 +76,12 @@ impl Input {
     pub fn with_edge(mut self, edge: impl Into<Id>) -> Self {
         self.edges.push(edge.into());
         self
+    }
+
+    /// Rejects all values but 0 and 1.
+    #[must_use]
+    pub fn binary(self) -> Self {
+        Self { binary: true, ..self }
     }
 
     /// Returns the number of entries and edges that depend on the input.
@@ -113,7 +121,12 @@ impl InputEdits {
     /// Estimates the memory for the definitions.
     pub(crate) fn added_bytes(&self) -> usize {
         let bytes = |input: &Input| {
-            BYTES_PER_INPUT + input.name.len() + BYTES_PER_INPUT_TERM * input.term_count()
+            let edge_names = input.edges.iter().map(|edge| match edge {
+                Id::Name(name) => name.len(),
+                Id::Index(_) | Id::Pair(_) => MAX_NAME_BYTES,
+            });
+            let names = input.name.len() + edge_names.sum::<usize>();
+            BYTES_PER_INPUT + BYTES_PER_INPUT_TERM * input.term_count() + names
         };
         self.add.iter().map(bytes).sum()
     }

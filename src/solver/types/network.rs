@@ -4,6 +4,9 @@ use std::fmt;
 
 use crate::types::input::{Input, InputEdits, OwnValue};
 
+/// Maximum length of a name, in bytes.
+pub(crate) const MAX_NAME_BYTES: usize = 256;
+
 /// Estimated memory of an edge with its entries of `A`, without its name.
 const BYTES_PER_EDGE: usize = 164;
 

@@ -23,6 +23,12 @@ fn examples() -> Value {
         "remove_nodes": ["c", 3],
         "add_nodes": ["d"],
         "ground": [{ "node": "d", "potential": 2.0 }],
+        "remove_inputs": ["old"],
+        "add_inputs": [{
+            "name": "new", "value": 1.0, "b": { "a": -1.0 }, "matrix": matrix, "edges": ["ab"],
+            "binary": true, "min_reporters": 3,
+        }],
+        "inputs": { "load": 2.0, "breaker": 0.0 },
         "add_edges": {
             "name": ["ad"], "from": ["a"], "to": [null], "weight": [2.0],
             "shift": [0.1], "offset": [0.2], "min": [null], "max": [4.0],

@@ -32,6 +32,7 @@ const HANDLED: &[&str] = &[
     "required",
     "then",
     "type",
+    "x-bytes-per-value",
 ];
 
 /// Keywords that the code for the field's type enforces.

@@ -23,7 +23,9 @@ pub use response::{
     CostStreamLine, OutcomeCounts, write_acknowledgement, write_acknowledgements, write_stream_end,
 };
 use schemars::JsonSchema;
-pub use update::{CostUpdate, Propagation, Target, Time, UpdateBody, idempotency_key};
+pub use update::{
+    CostUpdate, Propagation, Target, Time, UpdateBody, check_input_time, idempotency_key,
+};
 use weir_policy::ids::{SessionName, UpdateKey};
 
 pub use crate::network::entries::SparseMatrix;

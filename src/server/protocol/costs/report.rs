@@ -242,7 +242,7 @@ impl Receipt {
                     &expected,
                     format!("a time {} s ahead", skew.as_secs()),
                 )
-                .with_hint("synchronize the sender's clock")
+                .with_hint("give the time in milliseconds, and synchronize the sender's clock")
             }
             ReportError::Confidence(found) => field_problem(
                 ProblemKind::InvalidRequest,

@@ -1,6 +1,8 @@
 //! A single `cost_update` message. Checks that depend on the system, such as index ranges, happen
 //! when the update is applied.
 
+use std::ops::Range;
+
 use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -124,7 +126,8 @@ impl UpdateBody {
         };
         let target = header.target(url_session, findings);
         let sent_at = header.timestamp.take().and_then(|time| time.to_microseconds(findings));
-        if delta.input_edits().is_some_and(|edits| !edits.set.is_empty()) {
+        if delta.input_edits().is_some() {
+            check_input_time(sent_at, findings);
             delta.input_edits_mut().time = sent_at;
         }
         let source = header.into_source(sent_at, findings);
@@ -157,6 +160,18 @@ impl Time {
                 None
             }),
         }
+    }
+}
+
+/// Rejects a time of inputs, in microseconds, that must have been given in seconds. The values would lose
+/// against all others without an error.
+pub fn check_input_time(time: Option<i64>, findings: &mut Findings) {
+    /// The years 2001 to 2286 in seconds, if they are taken for milliseconds.
+    const SECONDS: Range<i64> = 1_000_000_000_000..10_000_000_000_000;
+
+    if let Some(time) = time.filter(|time| SECONDS.contains(time)) {
+        let found = format!("{}, which looks like seconds", time / 1_000);
+        findings.reject("/timestamp", "milliseconds since 1970, or an RFC 3339 time", found);
     }
 }
 

@@ -106,7 +106,7 @@ impl Network {
             let field = NetworkField::InputValues;
             let (name, declared) =
                 find(&changed, name).ok_or_else(|| unknown(name, field, index))?;
-            let value = check_value(*value).map_err(|error| error.at(field, index))?;
+            let value = declared.check(&name, *value).map_err(|error| error.at(field, index))?;
             changed.insert(name, Some(Declared { value, ..declared }));
         }
 
@@ -127,20 +127,28 @@ impl Network {
 
         let mut terms = BTreeMap::<Place, f64>::new();
         for (row, coefficient) in &input.b {
-            *terms.entry(Place::B(self.node_of(row)?)).or_default() += check_value(*coefficient)?;
+            *terms.entry(Place::B(self.node_of(row)?)).or_default() += coefficient;
         }
         for (row, col, coefficient) in &input.entries {
             let place = Place::Entry(self.node_of(row)?, self.node_of(col)?);
-            *terms.entry(place).or_default() += check_value(*coefficient)?;
+            *terms.entry(place).or_default() += coefficient;
         }
         for edge in &input.edges {
             terms.insert(self.weight_of(edge)?, 1.0);
         }
 
+        // Repeated places have been summed, and the definition must be valid again when it is restored.
+        for &coefficient in terms.values() {
+            check_value(coefficient)?;
+        }
+
         let is_factor = !input.entries.is_empty() || !input.edges.is_empty();
         let value = input.value.or(earlier).unwrap_or(if is_factor { 1.0 } else { 0.0 });
         let terms = terms.into_iter().collect();
-        Ok(Declared { value: check_value(value)?, min_reporters: input.min_reporters, terms })
+        let declared =
+            Declared { value, is_binary: input.binary, min_reporters: input.min_reporters, terms };
+        declared.check(&input.name, value)?;
+        Ok(declared)
     }
 
     fn node_of(&self, id: &Id) -> Result<u32, NetworkError> {

@@ -13,7 +13,7 @@ use std::sync::Arc;
 
 pub(crate) use changes::InputChanges;
 
-use super::{Network, names};
+use super::{Network, check_value, names};
 use crate::sparse::kernel::error_free::AccurateSum;
 use crate::types::input::{BYTES_PER_INPUT, BYTES_PER_INPUT_TERM};
 use crate::types::network::NetworkError;
@@ -30,9 +30,32 @@ pub(crate) enum Place {
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct Declared {
     pub value: f64,
+    pub is_binary: bool,
     pub min_reporters: Option<u16>,
     /// Distinct places in ascending order, each with its coefficient. That of an edge is 1.
     pub terms: Arc<[(Place, f64)]>,
+}
+
+impl Declared {
+    /// Checks that `value` is valid for this input, which has the `name`.
+    fn check(&self, name: &str, value: f64) -> Result<f64, NetworkError> {
+        if self.is_binary && value != 0.0 && value != 1.0 {
+            let expected = "0 (off, open) or 1 (on, closed)";
+            return Err(NetworkError::new(expected, format!("{value} for `{name}`")));
+        }
+        check_value(value).map_err(|error| NetworkError {
+            found: format!("{} for `{name}`", error.found),
+            ..error
+        })
+    }
+
+    fn memory_bytes(&self) -> usize {
+        let edge_names = self.terms.iter().map(|(place, _)| match place {
+            Place::Edge(name) => name.len(),
+            Place::B(_) | Place::Entry(..) => 0,
+        });
+        BYTES_PER_INPUT + BYTES_PER_INPUT_TERM * self.terms.len() + edge_names.sum::<usize>()
+    }
 }
 
 /// What makes up the value at one place.
@@ -47,6 +70,8 @@ impl Dependent {
     fn combined(&self, place: &Place) -> f64 {
         let parts = self.parts.iter().map(|(_, part)| *part);
         match place {
+            // The other factors may overflow before they meet the 0.
+            Place::Edge(_) if parts.clone().any(|factor| factor == 0.0) => 0.0,
             Place::Edge(_) => parts.fold(self.own, |weight, factor| weight * factor),
             Place::B(_) | Place::Entry(..) => {
                 let mut sum = AccurateSum::default();
@@ -94,9 +119,7 @@ impl Inputs {
 
     pub(super) fn commit(&mut self, changes: InputChanges) {
         for (name, new) in changes.declared {
-            let bytes = |declared: &Declared| {
-                BYTES_PER_INPUT + name.len() + BYTES_PER_INPUT_TERM * declared.terms.len()
-            };
+            let bytes = |declared: &Declared| name.len() + declared.memory_bytes();
             self.bytes += new.as_ref().map_or(0, bytes);
             let old = match new {
                 Some(declared) => self.declared.insert(Arc::clone(&name), declared),
@@ -130,6 +153,23 @@ impl Network {
     pub fn input(&self, name: &str) -> Result<f64, NetworkError> {
         let declared = self.inputs.declared.get(name);
         declared.map(|declared| declared.value).ok_or_else(|| self.inputs.unknown_name(name))
+    }
+
+    /// Checks that an input exists, and that `value` is valid for it. Returns the largest magnitude
+    /// of what the value would add to an entry, or make of an own weight. O(terms · log inputs).
+    ///
+    /// # Errors
+    /// Says which of the two fails.
+    pub fn check_input(&self, name: &str, value: f64) -> Result<f64, NetworkError> {
+        let declared =
+            self.inputs.declared.get(name).ok_or_else(|| self.inputs.unknown_name(name))?;
+        declared.check(name, value)?;
+
+        let factors = declared.terms.iter().map(|(place, coefficient)| match place {
+            Place::B(_) | Place::Entry(..) => coefficient.abs(),
+            Place::Edge(_) => self.inputs.dependents[place].own.abs(),
+        });
+        Ok(value.abs() * factors.fold(0.0, f64::max))
     }
 
     /// Iterates over the names and values of the inputs, in the order of their names.

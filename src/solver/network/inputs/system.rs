@@ -108,6 +108,7 @@ impl Network {
         let index = |index: u32| Id::Index(index as usize);
         let define = |(name, declared): (&str, &Declared)| {
             let mut input = Input::new(name).with_value(declared.value);
+            input.binary = declared.is_binary;
             input.min_reporters = declared.min_reporters;
             for (place, coefficient) in declared.terms.iter() {
                 match *place {

@@ -208,10 +208,19 @@ fn edits_and_replacements_of_a_matrix_change_its_own_values() {
 fn invalid_edit_of_inputs_changes_nothing() {
     let mut solver = Model::new().solver();
     let input = Input::new("breaker").with_b("n3", 1e60).with_edge("e0");
-    solver.apply(Update::new().add_input(input)).unwrap();
+    solver.apply(Update::new().add_input(input).add_input(Input::new("state").binary())).unwrap();
     let before = (dense(&solver), solver.network().cloned());
 
-    let invalid: [(fn(&mut Update) -> &mut Update, _); 8] = [
+    let invalid: [(fn(&mut Update) -> &mut Update, _); 11] = [
+        (
+            |update| update.add_input(Input::new("a").with_b(0, 1e100).with_b("n0", 1e100)),
+            NetworkField::AddInputs,
+        ),
+        (|update| update.set_input("state", 2.0), NetworkField::InputValues),
+        (
+            |update| update.add_input(Input::new("a").binary().with_value(0.5)),
+            NetworkField::AddInputs,
+        ),
         (|update| update.set_input("braker", 0.0), NetworkField::InputValues),
         (|update| update.set_input("breaker", f64::NAN), NetworkField::InputValues),
         (|update| update.set_input("breaker", 1e60), NetworkField::InputValues),

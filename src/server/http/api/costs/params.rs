@@ -4,7 +4,7 @@ use actix_web::HttpRequest;
 use schemars::JsonSchema;
 use serde::Deserialize;
 use weir_policy::ids::SessionName;
-use weir_protocol::costs::Time;
+use weir_protocol::costs::{Time, check_input_time};
 use weir_protocol::parse::Findings;
 use weir_protocol::problem::Problem;
 
@@ -93,6 +93,7 @@ impl CostParams {
     pub(crate) fn for_inputs(request: &HttpRequest, session: SessionName) -> Result<Self, Problem> {
         query(request).read(|InputParams { timestamp, others }, findings| {
             let time = timestamp.and_then(|time| time.to_microseconds(findings));
+            check_input_time(time, findings);
             Some(Self {
                 syntax: Syntax::InputValues { session, time },
                 acknowledge: others.acknowledge.unwrap_or_default(),

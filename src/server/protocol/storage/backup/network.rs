@@ -30,6 +30,8 @@ struct BackupInput {
     b: Vec<(u32, f64)>,
     entries: Vec<(u32, u32, f64)>,
     edges: Vec<u32>,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    binary: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
     min_reporters: Option<u16>,
 }
@@ -146,7 +148,7 @@ impl BackupOutput {
 
 impl BackupInput {
     fn new(input: Input) -> Self {
-        let Input { name, value, b, entries, edges, min_reporters } = input;
+        let Input { name, value, b, entries, edges, binary, min_reporters } = input;
         let entries =
             entries.into_iter().map(|(row, col, value)| (to_index(row), to_index(col), value));
         Self {
@@ -155,12 +157,13 @@ impl BackupInput {
             b: b.into_iter().map(|(row, value)| (to_index(row), value)).collect(),
             entries: entries.collect(),
             edges: edges.into_iter().map(to_index).collect(),
+            binary,
             min_reporters,
         }
     }
 
     fn decode(self) -> Input {
-        let Self { name, value, b, entries, edges, min_reporters } = self;
+        let Self { name, value, b, entries, edges, binary, min_reporters } = self;
         let entries = entries.into_iter().map(|(row, col, value)| (to_id(row), to_id(col), value));
         Input {
             name,
@@ -168,6 +171,7 @@ impl BackupInput {
             b: b.into_iter().map(|(row, value)| (to_id(row), value)).collect(),
             entries: entries.collect(),
             edges: edges.into_iter().map(to_id).collect(),
+            binary,
             min_reporters,
         }
     }

@@ -206,7 +206,9 @@ fn add_input_edits(request: &mut Request, InputEdits { remove, add, set, time }:
     add_timestamp(request, *time);
 }
 
-fn input_definition(Input { name, value, b, entries, edges, min_reporters }: &Input) -> Value {
+fn input_definition(
+    Input { name, value, b, entries, edges, binary, min_reporters }: &Input,
+) -> Value {
     let b =
         Value::from_iter(b.iter().map(|(row, coefficient)| (row.to_string(), json!(coefficient))));
     let mut definition = Request::new();
@@ -215,7 +217,7 @@ fn input_definition(Input { name, value, b, entries, edges, min_reporters }: &In
     let matrix = definition.remove("matrix");
     json!({
         "name": name, "value": value, "b": b, "matrix": matrix, "edges": edges,
-        "min_reporters": min_reporters,
+        "binary": binary, "min_reporters": min_reporters,
     })
 }
 

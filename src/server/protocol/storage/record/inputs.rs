@@ -18,6 +18,8 @@ pub(super) struct StoredInput<'a> {
     entries: Vec<(StoredId<'a>, StoredId<'a>, f64)>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     edges: Vec<StoredId<'a>>,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    binary: bool,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     min_reporters: Option<u16>,
 }
@@ -37,7 +39,7 @@ pub(super) struct StoredInputEdits<'a> {
 
 impl<'a> StoredInput<'a> {
     pub(super) fn new(input: &'a Input) -> Self {
-        let Input { name, value, b, entries, edges, min_reporters } = input;
+        let Input { name, value, b, entries, edges, binary, min_reporters } = input;
         let entries = entries
             .iter()
             .map(|(row, col, coefficient)| (StoredId::new(row), StoredId::new(col), *coefficient));
@@ -47,12 +49,13 @@ impl<'a> StoredInput<'a> {
             b: b.iter().map(|(row, coefficient)| (StoredId::new(row), *coefficient)).collect(),
             entries: entries.collect(),
             edges: edges.iter().map(StoredId::new).collect(),
+            binary: *binary,
             min_reporters: *min_reporters,
         }
     }
 
     pub(super) fn decode(self) -> Input {
-        let Self { name, value, b, entries, edges, min_reporters } = self;
+        let Self { name, value, b, entries, edges, binary, min_reporters } = self;
         let entries = entries.into_iter();
         let entries =
             entries.map(|(row, col, coefficient)| (row.decode(), col.decode(), coefficient));
@@ -62,6 +65,7 @@ impl<'a> StoredInput<'a> {
             b: b.into_iter().map(|(row, coefficient)| (row.decode(), coefficient)).collect(),
             entries: entries.collect(),
             edges: edges.into_iter().map(StoredId::decode).collect(),
+            binary,
             min_reporters,
         }
     }
