@@ -277,7 +277,9 @@ fn explicit_quorum_of_one_follows_the_last_agent() {
 
 #[test]
 fn breaker_is_never_half_open() {
-    for aggregation in [CostAggregation::Median, CostAggregation::TrimmedMean] {
+    for aggregation in
+        [CostAggregation::Median, CostAggregation::TrimmedMean, CostAggregation::WeightedAverage]
+    {
         let mut session = Session::new(aggregation, None);
         for agent in ["a", "b", "c", "d"] {
             session.report_breaker(agent, 1.0);
@@ -310,4 +312,15 @@ fn report_is_accepted_after_the_server_and_its_agent_are_set_back_together() {
         assert_eq!(session.b[0], value);
         session.wait(1);
     }
+}
+
+#[test]
+fn two_agents_that_contradict_each_other_are_doubtful() {
+    let mut session = Session::new(CostAggregation::Median, None);
+    session.report("a", 20.0);
+    session.report("b", 22.0);
+    assert_eq!(session.state(), (21.0, 0));
+
+    session.report("b", 900.0);
+    assert_eq!(session.state(), (460.0, 1));
 }

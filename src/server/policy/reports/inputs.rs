@@ -86,7 +86,17 @@ impl Reports {
         let is_set = record.time != StoredValue::NEVER;
         if !is_set && self.votes.get(&id).is_none_or(Votes::is_awaited) {
             let awaited = Votes { values: vec![], decision: Some(Decision::AWAITED) };
-            self.replace_votes(id, min_reporters.map(|_| awaited));
+            self.replace_votes(id.clone(), min_reporters.map(|_| awaited));
+        }
+
+        // A higher quorum holds at once. A lower one does from the next report on, which may change the value.
+        let lacks_quorum = |votes: &&Votes| {
+            min_reporters.is_some_and(|quorum| votes.active().count() < quorum.into())
+        };
+        if let Some(mut votes) = self.votes.get(&id).filter(lacks_quorum).cloned() {
+            votes.decision =
+                votes.decision.map(|decision| Decision { is_doubtful: true, ..decision });
+            self.replace_votes(id, Some(votes));
         }
     }
 

@@ -45,7 +45,7 @@ pub struct CostReport {
     /// fills in their rows.
     pub labels: BTreeMap<usize, String>,
     /// The declared inputs that the agent reports.
-    #[serde(default)]
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub inputs: BTreeMap<String, f64>,
     /// The agent's own time to live from now on.
     pub time_to_live: Option<Duration>,
@@ -56,7 +56,7 @@ pub struct CostReport {
     /// session sets it.
     pub received_at: i64,
     /// Whether the agent has already sent a later report. The session sets this too.
-    #[serde(default)]
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_late: bool,
     /// The result of authenticating the report. The session's owner always overwrites it, so a
     /// relaying node cannot forge it.

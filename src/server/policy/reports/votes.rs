@@ -24,6 +24,9 @@ const FLEET_MEMORY: Duration = Duration::from_secs(600);
 /// An entry that differs by more than this fraction from the aggregate of its active agents is doubtful.
 const MAX_UNCONFIRMED_DEVIATION: f64 = 0.05;
 
+/// Two agents that differ by more than this fraction of the larger value contradict each other.
+const MAX_PAIR_DEVIATION: f64 = 0.5;
+
 /// One agent's value for one entry of `b`. Times are in microseconds since the Unix epoch.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct StoredValue {
@@ -113,7 +116,7 @@ impl Votes {
         aggregation.merge(self.values.iter().filter(counts).map(StoredValue::agent_value).collect())
     }
 
-    fn active(&self) -> impl Iterator<Item = &StoredValue> {
+    pub(super) fn active(&self) -> impl Iterator<Item = &StoredValue> {
         self.values.iter().filter(|stored| !stored.is_silent)
     }
 }
@@ -246,12 +249,12 @@ impl Ballot {
     }
 
     /// Returns the aggregate of the values that count. Agents that report only 0 and 1 for a declared input
-    /// report a state, such as that of a breaker. It is that of their majority, and a tie has none: the
-    /// mean of the middle two would be a breaker that is half open.
+    /// report a state, such as that of a breaker. It is that of their majority, and a tie has none: a
+    /// mean would be a breaker that is half open.
     fn aggregate(&self) -> Option<f64> {
         let aggregate = self.votes.aggregate(self.aggregation)?;
         let is_state = self.is_declared
-            && self.tolerated().is_some()
+            && self.aggregation != CostAggregation::Sum
             && self.votes.active().all(|stored| stored.value == 0.0 || stored.value == 1.0);
         if is_state { (aggregate != 0.5).then(|| aggregate.round()) } else { Some(aggregate) }
     }
@@ -286,20 +289,32 @@ impl Ballot {
     pub(super) fn finish(mut self) -> Option<Votes> {
         let is_sum = self.aggregation == CostAggregation::Sum;
         if self.votes.values.is_empty() && (is_sum || self.decision.fleet == 0) {
-            let is_awaited = self.is_declared && self.decision.value.is_none();
+            let is_awaited = self.is_declared && self.min_reporters.is_some() && !is_sum;
             return is_awaited
                 .then_some(Votes { values: vec![], decision: Some(Decision::AWAITED) });
         }
 
         let active = self.votes.active().count();
         let is_stale = active == 0 || (is_sum && active < self.votes.values.len());
-        self.decision.is_doubtful =
-            is_stale || !self.has_quorum() || self.aggregate().is_none() || self.is_unconfirmed();
+        self.decision.is_doubtful = is_stale
+            || !self.has_quorum()
+            || self.aggregate().is_none()
+            || self.is_unconfirmed()
+            || self.is_disputed();
         if active == 0 || !self.has_quorum() {
             self.decision.reduced_since = None;
         }
         self.votes.values.shrink_to_fit();
         Some(Votes { decision: Some(self.decision), ..self.votes })
+    }
+
+    /// Returns whether a fleet of two contradicts itself. Their mean is then the reading of neither.
+    fn is_disputed(&self) -> bool {
+        let [first, second] = &self.votes.values[..] else { return false };
+        let scale = first.value.abs().max(second.value.abs());
+        self.tolerated() == Some(0)
+            && !(first.is_silent || second.is_silent)
+            && (first.value - second.value).abs() > MAX_PAIR_DEVIATION * scale
     }
 
     /// Returns whether an incomplete fleet has an aggregate that too few of its agents confirm.

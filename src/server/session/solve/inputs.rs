@@ -1,14 +1,43 @@
 //! Keeps clients' edits and agents' reports of inputs apart, and drops the values that are late.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
-use weir_policy::reports::{CostReport, InputId, MAX_CLOCK_SKEW, MAX_REPORTED_VALUE, ReportError};
-use weir_solver::advanced::NoSuggestions;
-use weir_solver::{Id, NetworkError, NetworkField, Update};
+use weir_policy::reports::{CostReport, InputId, MAX_CLOCK_SKEW, ReportError};
+use weir_solver::advanced::{InputEdits, NoSuggestions};
+use weir_solver::{Id, Input, NetworkError, NetworkField, Update};
 
 use crate::solve::{Solve, UpdateVerdict};
 
+/// The most that a reported value may add to an entry, or make of a weight. It is far below the solver's
+/// limit, or one agent could make it reject the reports, withdrawals and expiries of the others.
+const MAX_REPORTED_EFFECT: f64 = 1e30;
+
 impl Solve {
+    /// Returns `update` with the values in its definitions of existing inputs as assignments, or `None` if
+    /// it has none. They are then ordered and recorded like any other.
+    pub(super) fn with_redefined_values_set(&self, update: &Update) -> Option<Update> {
+        let edits = update.input_edits()?;
+        let network = self.solver.network()?;
+        let _guard = NoSuggestions::begin();
+        let removed = BTreeSet::from_iter(&edits.remove);
+        let sets_existing = |input: &Input| {
+            input.value.is_some()
+                && !removed.contains(&input.name)
+                && network.input(&input.name).is_ok()
+        };
+        if !edits.add.iter().any(sets_existing) {
+            return None;
+        }
+
+        let mut changed = update.clone();
+        let InputEdits { add, set, .. } = changed.input_edits_mut();
+        let redefined = add.iter_mut().filter(|input| sets_existing(input));
+        let values = redefined.filter_map(|input| Some((input.name.clone(), input.value.take()?)));
+        set.splice(..0, values);
+        Some(changed)
+    }
+
     /// Returns `update` without the values of inputs that have newer ones, or `None` if it has no such
     /// value. `now` is in microseconds since the Unix epoch.
     pub(super) fn without_late_inputs(
@@ -23,7 +52,11 @@ impl Solve {
             return Err(UpdateVerdict::Report(ReportError::ClockSkew(skew)));
         }
 
-        let is_late = |(name, _): &(String, f64)| self.reports.has_newer_value(name, time, now);
+        // A removal discards the timestamp of an input.
+        let removed = BTreeSet::from_iter(&edits.remove);
+        let is_late = |(name, _): &(String, f64)| {
+            self.reports.has_newer_value(name, time, now) && !removed.contains(name)
+        };
         Ok(edits.set.iter().any(is_late).then(|| {
             let mut remaining = update.clone();
             remaining.input_edits_mut().set.retain(|value| !is_late(value));
@@ -53,9 +86,7 @@ impl Solve {
 
     fn check_inputs_unreported(&self, update: &Update) -> Result<(), ReportError> {
         let Some(edits) = update.input_edits() else { return Ok(()) };
-        let with_value = edits.add.iter().filter(|input| input.value.is_some());
-        let names = edits.remove.iter().chain(with_value.map(|input| &input.name));
-        let mut names = names.chain(edits.set.iter().map(|(name, _)| name));
+        let mut names = edits.remove.iter().chain(edits.set.iter().map(|(name, _)| name));
 
         let reported = names.find(|name| self.reports.is_reported(&InputId::named(name)));
         reported.map_or(Ok(()), |name| {
@@ -85,9 +116,11 @@ impl Solve {
                 let expected = "the name of an input (there are none)";
                 return Err(locate(NetworkError::new(expected, format!("`{name}`"))));
             };
-            network.input(name).map_err(locate)?;
-            if value.abs() > MAX_REPORTED_VALUE || value.is_nan() {
-                let expected = format!("a magnitude of at most {MAX_REPORTED_VALUE:e}");
+            let effect = network.check_input(name, *value).map_err(locate)?;
+            if effect.max(value.abs()) > MAX_REPORTED_EFFECT {
+                let expected = format!(
+                    "a magnitude of at most {MAX_REPORTED_EFFECT:e}, also with its coefficients"
+                );
                 return Err(locate(NetworkError::new(expected, format!("{value:e} for `{name}`"))));
             }
         }

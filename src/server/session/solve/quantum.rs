@@ -12,6 +12,7 @@ use weir_policy::reports::VotingRules;
 use weir_policy::reports::membership::DEFAULT_MAX_AGENTS;
 use weir_policy::scheduling::{Lane, QueueLength};
 use weir_policy::tenant_quota::{QuotaError, QuotaKind};
+use weir_protocol::json::is_default;
 use weir_protocol::values::timestamp::Timestamp;
 use weir_runtime::moment::Moment;
 use weir_solver::advanced::{Correction, SetupResult, UpdateError};
@@ -91,7 +92,7 @@ pub enum UpdateVerdict {
     Accepted {
         system_version: SystemVersion,
         /// The number of its values that were skipped, because there are newer ones.
-        #[serde(default)]
+        #[serde(default, skip_serializing_if = "is_default")]
         superseded: usize,
     },
     /// The update had already been applied, as this version.

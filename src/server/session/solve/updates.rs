@@ -237,16 +237,19 @@ impl Solve {
         self.check_key(&*sent, source.as_ref(), arrival.now)?;
 
         let time = arrival.wall_time.unix_microseconds;
-        // All followers of a feed must apply the same edits, whichever of its keys they remember.
-        let ordered = source.as_ref().filter(|_| !arrival.is_from_feed);
-        let remaining = ordered.map(|source| self.accepted.without_superseded(&sent, source, time));
-        let remaining = remaining.transpose().map_err(UpdateVerdict::TooOld)?.flatten();
-        let remaining =
-            self.without_late_inputs(remaining.as_ref().unwrap_or(&sent), time)?.or(remaining);
+        let mut update =
+            self.with_redefined_values_set(&sent).map_or_else(|| Arc::clone(&sent), Arc::new);
+        let edits = update.len();
 
-        let superseded = remaining.as_ref().map_or(0, |remaining| sent.len() - remaining.len());
-        let sent_digest = (remaining.is_some() && source.is_some()).then(|| sent.digest());
-        let update = remaining.map_or(sent, Arc::new);
+        // All followers of a feed must apply the same edits, whichever of its keys they remember.
+        if let Some(source) = source.as_ref().filter(|_| !arrival.is_from_feed) {
+            let remaining = self.accepted.without_superseded(&update, source, time);
+            update = remaining.map_err(UpdateVerdict::TooOld)?.map_or(update, Arc::new);
+        }
+        update = self.without_late_inputs(&update, time)?.map_or(update, Arc::new);
+
+        let superseded = edits - update.len();
+        let sent_digest = (source.is_some() && !Arc::ptr_eq(&update, &sent)).then(|| sent.digest());
 
         self.check_unreported(&update)?;
         self.reserve_for_update(&update)?;

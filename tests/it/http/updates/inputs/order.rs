@@ -107,3 +107,32 @@ fn every_follower_of_a_feed_takes_the_newest_values() {
         session.assert_solution(&[6.0, 16.0]);
     }
 }
+
+#[test]
+fn value_in_a_new_definition_is_ordered_like_any_other() {
+    let server = TestServer::start();
+    let session = Session::open(server.address, &plant(json!({})));
+    let load = |value: f64| json!({"name": "load", "b": {"0": 1}, "value": value});
+    let value = || session.inputs("?names=load")[0]["value"].clone();
+
+    session.apply("/costs", json!({"timestamp": 2_000, "add_inputs": [load(5.0)]}));
+    session.apply("/inputs?timestamp=1000", json!({"load": 1}));
+    session.apply("/costs", json!({"timestamp": 1_000, "add_inputs": [load(3.0)]}));
+    assert_eq!(value(), 5.0);
+
+    let again = json!({
+        "timestamp": 1_000, "remove_inputs": ["load"], "add_inputs": [load(0.0)], "inputs": {"load": 7},
+    });
+    session.apply("/costs", again);
+    assert_eq!(value(), 7.0);
+}
+
+#[test]
+fn timestamp_in_seconds_is_rejected() {
+    let server = TestServer::start();
+    let session = Session::open(server.address, &plant(json!({})));
+
+    let response = session.update(json!({"timestamp": 1_799_460_981, "inputs": {"load": 1}}));
+
+    assert_eq!(response["errors"][0]["pointer"], "/timestamp");
+}

@@ -214,3 +214,29 @@ fn holder_of_a_link_sees_the_inputs_but_not_their_reporters() {
     let refused = server.request(&format!("POST {path}"), None, r#"{"solar": 1}"#);
     assert!([401, 403].contains(&refused.status), "{}", refused.status);
 }
+
+#[test]
+fn agent_cannot_report_what_would_block_the_others() {
+    let server = TestServer::start();
+    let session = Session::open(server.address, &plant(json!({})));
+    let definitions =
+        json!([{"name": "load", "b": {"0": 1e20}}, {"name": "state", "binary": true}]);
+    session.apply("/costs", json!({"add_inputs": definitions}));
+    let report =
+        |inputs| session.update(json!({"type": "cost_report", "node_id": "a", "inputs": inputs}));
+
+    assert_eq!(report(json!({"load": 1e20}))["status"], 422);
+    assert_eq!(report(json!({"state": 2}))["status"], 422);
+    assert_eq!(report(json!({"load": 1, "state": 1}))["status"], "accepted");
+}
+
+#[test]
+fn higher_quorum_in_a_new_definition_holds_at_once() {
+    let server = TestServer::start();
+    let session = Session::open(server.address, &plant(json!({})));
+    session.apply("/costs", json!({"type": "cost_report", "node_id": "a", "inputs": {"load": 5}}));
+
+    session.apply("/costs", json!({"add_inputs": [{"name": "load", "min_reporters": 3}]}));
+
+    assert_eq!(session.inputs("?names=load")[0]["state"], "no_quorum");
+}
