@@ -123,8 +123,29 @@ def test_inputs_have_unique_names(pp: Any, backend: Backend, substation: Any) ->
     pp.create_loads(substation, [1] * 5, [1, 2, 3, 4, 5], name=["Twin", "Twin", "load 0", "é" * 200, 7], scaling=0.5)
     grid = open_grid(backend, substation)
     values = {name: item.value for name, item in grid.inputs.items() if not name.startswith("grid state")}
-    assert values == {"East": 120, "Breaker": 0} | {f"load {index}": index for index in range(1, 6)}
+    assert values == {"East": 120, "Breaker": 0, "load 1": 1, "load 2": 2, "load 0": 3, "load 4": 4, "load 5": 5}
     assert grid.sensitivities("Double").inputs["load 5"] == pytest.approx(0.5)
+
+
+def test_reading_goes_to_the_device_with_its_name(pp: Any, backend: Backend, substation: Any) -> None:
+    pp.create_loads(substation, [1] * 3, [1, 2, 3])
+    substation.load["name"] = ["load 1", "load 2", "load 3", None]
+    grid = open_grid(backend, substation)
+
+    grid.set_inputs({"load 1": 77, "load #3": 5}, time=START)
+    assert list(grid.to_pandapower().load.p_mw) == [77, 1, 2, 5]
+    grid.set_power([("load", "load 3"), ("load", 1)], [30, 20], time=START)
+    assert list(grid.to_pandapower().load.p_mw) == [77, 20, 30, 5]
+    assert [grid.inputs[f"load {number}"].value for number in (1, 2, 3)] == [77, 20, 30]
+
+
+def test_unusable_names_cause_one_warning(substation: Any) -> None:
+    substation.switch["name"] = "Twin"
+    with pytest.warns(weir.WeirWarning, match="switch 1") as caught:
+        grid = weir.from_pandapower(substation)
+        grid.update(substation)
+    assert [warning.category for warning in caught].count(weir.WeirWarning) == 1
+    assert set(grid.inputs) == {"East", "switch 1"}
 
 
 def test_b_and_weights_of_a_grid_include_its_inputs(backend: Backend, substation: Any) -> None:

@@ -66,8 +66,9 @@ class Grid(DeviceMethods, Live):
     injection, such as an external grid. It has pandapower's sign, and that of an HVDC link is ``p_from_mw``.
 
     Each load, generator, static generator, storage unit and branch switch is one of the :attr:`Live.inputs`. It has
-    the ``name`` of its device if no other input has that, and otherwise a name such as ``"load 3"``. Its value is
-    ``p_mw``, or 1 for a closed switch and 0 for an open one. ``b`` and the weights of a grid include its inputs.
+    the ``name`` of its device if no other injection or switch has that. Otherwise it is ``"load 3"``, or ``"load #3"``
+    if the former is the name of any device. Its value is ``p_mw``, or 1 for a closed switch and 0 for an open one.
+    ``b`` and the weights of a grid include its inputs.
     """
 
     _PUBLIC_NAME = "weir.grids.Grid"
@@ -318,6 +319,7 @@ class Grid(DeviceMethods, Live):
                 return super().update(A, None if b is None else self._own_values(b))
 
         state = State(Devices(A))
+        state.devices.inputs.warn_of_renamed(self._topology.state.devices.inputs.renamed)
         with self._backend.lock:
             old = self._model if self.version == self._known_version else self._read_model()
             update = self._move(old, Topology(with_readings(state, old.values) if keep_inputs else state), {})

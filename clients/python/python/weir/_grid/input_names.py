@@ -4,12 +4,14 @@ from __future__ import annotations
 
 import re
 from collections import Counter
-from collections.abc import Mapping
+from collections.abc import Container, Mapping
 from typing import Any
 
 import numpy as np
 
+from weir._errors import warn
 from weir._grid.columns import POWER_SIGNS
+from weir._grid.validation import listing
 
 MAX_NAME_BYTES = 256
 GUARD = re.compile(r"grid state [0-9a-f]{16}")
@@ -30,6 +32,8 @@ class InputNames:
         The device of each input.
     of_device : dict of str to str
         The input of each device that has one.
+    renamed : set of str
+        The devices whose ``name`` cannot be that of their input.
     """
 
     def __init__(self, injections: Any, switches: Any, edges: Any, given_names: Mapping[str, str]) -> None:
@@ -38,17 +42,32 @@ class InputNames:
         is_switchable = np.append(np.isfinite(edges.weight) & ~edges.is_ideal, False)  # -1 selects no edge.
         switch_rows = np.flatnonzero(is_switchable[switches.edge])
 
-        self.of_device = _names([*injections.device[injection_rows], *switches.device[switch_rows]], given_names)
+        # A reading may also be meant for an injection or a switch that has no input.
+        uses = Counter(given_names.get(device) for device in {*injections.device, *switches.device})
+        taken = set(given_names.values())
+        self.of_device: dict[str, str] = {}
+        for device in (*injections.device[injection_rows], *switches.device[switch_rows]):
+            name = given_names.get(device)
+            self.of_device[device] = name if name and uses[name] == 1 and _is_valid(name) else _fallback(device, taken)
+
+        self.renamed = {device for device, name in self.of_device.items() if given_names.get(device, name) != name}
         self.devices = {name: device for device, name in self.of_device.items()}
         self.injections = {self.of_device[injections.device[row]]: row for row in injection_rows.tolist()}
         self.switches = {self.of_device[switches.device[row]]: row for row in switch_rows.tolist()}
 
+    def warn_of_renamed(self, known: Container[str] = ()) -> None:
+        """Warn of the devices whose ``name`` cannot be used, except for the `known` ones."""
+        names = [name for device, name in self.of_device.items() if device in self.renamed and device not in known]
+        if names:
+            warn(f"the names of some devices are repeated, too long or invalid, so their inputs are {listing(names)}")
 
-def _names(devices: list[str], given_names: Mapping[str, str]) -> dict[str, str]:
-    """Name each device by its ``name``, unless another one has that as its name or in the form ``"load 3"``."""
-    names = {device: given_names.get(device, device) for device in devices}
-    uses = Counter([*devices, *names.values()])
-    return {device: name if uses[name] == 1 and _is_valid(name) else device for device, name in names.items()}
+
+def _fallback(device: str, taken: Container[str]) -> str:
+    """Return ``"load 3"`` or, if that is `taken` as the name of any device, ``"load #3"``."""
+    name = device
+    while name in taken:
+        name = name.replace(" ", " #")
+    return name
 
 
 def _is_valid(name: str) -> bool:

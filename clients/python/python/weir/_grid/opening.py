@@ -51,6 +51,7 @@ def from_pandapower(net: pandapowerNet, *, server: Server | None = None, **optio
         raise InvalidOption("the inputs of a grid follow from its devices", "invalid_request", "omit inputs")
 
     topology = Topology(State(Devices(net)))
+    topology.state.devices.inputs.warn_of_renamed()
     if options.get("outputs") is not None:
         options["outputs"] = as_list(options["outputs"])  # An iterator can be read only once.
         numbers = bus_numbers(topology, topology.table.labels)
