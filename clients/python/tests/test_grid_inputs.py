@@ -3,7 +3,6 @@
 import copy
 import json
 import random
-import urllib.error
 import urllib.request
 from typing import Any
 
@@ -247,25 +246,59 @@ def test_query_that_a_reading_overtakes_describes_one_version(
     assert case.outputs["Double"].value == pytest.approx(100)
 
 
-def test_readings_are_rejected_during_a_distributed_outage(server: weir.server.Server) -> None:
+def test_readings_apply_during_a_distributed_outage(server: weir.server.Server) -> None:
     net = load("case39")
     first, second = bridge(server, net), bridge(server, net)
-    post(server, {"gen 0": 100})
     first.outage("gen 0", slack={"gen 1": 1})
-    with pytest.raises(urllib.error.HTTPError):
-        post(server, {"gen 0": 200})
-    with pytest.raises(weir.errors.InvalidSystem):
-        second.set_power("gen 0", 200)
 
-    first.set_power("gen 0", 150)
-    shared = copy.deepcopy(net)
-    shared.gen.loc[:1, "p_mw"] = [0, net.gen.p_mw[1] + 150]
-    assert_flows(first.outputs[:], shared, "outage")
+    for sender, power in (first, 150), (second, 200):
+        sender.set_power(["gen 0", "load 0"], power)
+        shared = copy.deepcopy(net)
+        shared.gen.loc[:1, "p_mw"] = [0, net.gen.p_mw[1] + power]
+        shared.load.loc[0, "p_mw"] = power
+        assert_flows(first.outputs[:], shared, "outage")
+        assert_flows(server.open("grid").outputs[:], shared, "another client")
 
     first.restore("gen 0")
     second.set_power("gen 1", 400)
-    net.gen.loc[:1, "p_mw"] = [150, 400]
+    net.gen.loc[:1, "p_mw"] = [200, 400]
+    net.load.loc[0, "p_mw"] = 200
     assert_flows(second.what_if(weir.Case(), report={"outputs": "all"})[0].outputs, net, "restored")
+
+
+def test_distributed_outage_keeps_readings_with_their_times_and_states(
+    server: weir.server.Server, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    net = load("case39")
+    grid = weir.from_pandapower(net, server=server, name="grid", min_reporters=2)
+    grid.report("meter", inputs={"load 1": 5})
+    network = grid._backend.network
+    edit = network.edit
+
+    def overtaken(update: Any) -> None:
+        post(server, {"load 0": 77, "gen 0": 100}, START)
+        edit(update)
+
+    with monkeypatch.context() as patch:
+        patch.setattr(network, "edit", overtaken)
+        grid.outage("gen 0", slack={"gen 1": 1})
+    net.load.loc[0, "p_mw"] = 77
+    net.gen.loc[:1, "p_mw"] = [0, net.gen.p_mw[1] + 100]
+    assert_flows(grid.outputs[:], net, "outage")
+
+    grid.restore("gen 0")
+    post(server, {"load 0": 1}, START - 1)
+    assert (grid.inputs["load 0"].value, grid.inputs["load 1"].state) == (77, "no_quorum")
+
+
+def test_switch_ends_a_distributed_outage(pp: Any, server: weir.server.Server) -> None:
+    net = switched_net(pp, random.Random(0))
+    spur = net.switch.index[-1]
+    net.switch.loc[spur, "closed"] = True
+    grid = bridge(server, net)
+    grid.open_switch(("switch", spur), slack={"gen 0": 1})
+    post(server, {net.switch.name[spur]: 1})
+    assert_flows(grid.outputs[:], net, "reconnected")
 
 
 def test_link_that_a_switch_cuts_off_is_never_wrong(pp: Any, server: weir.server.Server, substation: Any) -> None:
@@ -279,8 +312,9 @@ def test_link_that_a_switch_cuts_off_is_never_wrong(pp: Any, server: weir.server
     assert grid.close_switch("Breaker").outputs["Double"].value == pytest.approx(100)
 
     assert grid.open_switch("Breaker").outputs["Double"].value == pytest.approx(120)
-    with pytest.raises(urllib.error.HTTPError):
-        post(server, {"Breaker": 1})
+    post(server, {"Breaker": 1})
+    assert grid.outputs["Double"].value == pytest.approx(100)
+    assert grid.open_switch("Breaker").outputs["Double"].value == pytest.approx(120)
     assert grid.close_switch("Breaker").outputs["Double"].value == pytest.approx(100)
 
 

@@ -38,6 +38,8 @@ class Model:
         On a server, the name of one more input. See `shared_model`.
     quorums : dict
         The ``min_reporters`` that other clients have given to inputs.
+    needs_revision : bool
+        On a server, whether a reading can also require a change of the `table`. See `shared_model`.
     """
 
     table: Table
@@ -45,6 +47,7 @@ class Model:
     values: dict[str, float] = field(default_factory=dict)
     guard: str | None = None
     quorums: dict[str, int] = field(default_factory=dict)
+    needs_revision: bool = False
 
     @classmethod
     def parse(cls, definition: Document, b: Vector) -> Model:

@@ -15,7 +15,7 @@ from weir._grid import plans
 from weir._grid.actions import Action
 from weir._grid.grid import Grid, warn_of_lost_supply
 from weir._grid.model import Model, follow, model_without_inputs
-from weir._grid.readings import as_readings, unordered_change_error
+from weir._grid.readings import as_actions, as_readings, unordered_change_error
 from weir._grid.sharing import guarded, shared_model
 from weir._grid.table import find
 from weir._grid.topology import Topology
@@ -54,7 +54,28 @@ class RemoteGrid(Grid, RemoteLive):
             return follow(self._topology, actual, model_without_inputs)  # It was created before grids had inputs.
         if actual.guard != (self._model.guard or shared_model(self._topology).guard):
             raise _foreign_error()
+        if self._model.needs_revision:
+            return self._revise(actual)
         return follow(self._topology, actual, shared_model)
+
+    def _revise(self, actual: Model) -> tuple[Topology, Model]:
+        """Follow `actual`, and send what its readings change apart from inputs, such as the shares of an outage."""
+        known = self._model.values
+        topology, old = follow(self._topology, replace(actual, values=known), shared_model)
+        changed = {name: value for name, value in actual.values.items() if value != known[name]}
+        if not changed:
+            return topology, old
+
+        new = Topology(plans.changed(topology.state, as_actions(topology.state.devices, changed)))
+        new.state.is_set[:] = False
+        model = replace(shared_model(new), quorums=actual.quorums)
+        self._send(replace(old, values=actual.values).update_to(model), old, model)
+        return new, model
+
+    def _catch_up(self) -> None:
+        """Revise the server's model if it needs that, unless another grid has taken over."""
+        if self._model.needs_revision and self._has_guard_of(self._model):
+            self._current()
 
     def _send(self, update: Document, old: Model, new: Model) -> bool:
         try:
@@ -72,7 +93,12 @@ class RemoteGrid(Grid, RemoteLive):
             if self._model.guard is None:
                 self._change([], {})
             readings = as_readings(self._topology.state.devices, actions)
-            if readings is None or readings.keys() - self._model.values.keys() or self._stops_link(actions, readings):
+            if readings and self._model.needs_revision:
+                before = self._topology
+                self._send({"inputs": readings} | timestamp, self._model, self._model)
+                self._catch_up()
+                warn_of_lost_supply(before, self._topology)
+            elif readings is None or self._stops_link(actions, readings):
                 if timestamp:
                     raise unordered_change_error()
                 self._change(actions, {})
@@ -104,11 +130,13 @@ class RemoteGrid(Grid, RemoteLive):
             warn_of_lost_supply(old, self._topology)
 
     def _injections(self) -> tuple[Sequence[str], Vector, Model]:
+        self._catch_up()
         definition = self._backend.network.definition()
         b = np.array(definition["vector"], float)
         return definition["labels"], b, Model.parse(definition, b)
 
     def _indices(self, index: Any, name: str) -> Array:
+        self._catch_up()
         topology = self._topology
         has_coupler = (topology.state.devices.switches.edge < 0).any()
         if not self._model.has_nodes_of(topology) or (has_coupler and not self._has_guard_of(self._model)):
@@ -116,6 +144,7 @@ class RemoteGrid(Grid, RemoteLive):
         return super()._indices(index, name)
 
     def _outputs(self, ids: list[EdgeId] | None) -> OutputValues:
+        self._catch_up()
         if ids is None and self._topology.state.devices.can_balance_island.any():
             self._current()
         values = super()._outputs(ids)
@@ -135,6 +164,7 @@ class RemoteGrid(Grid, RemoteLive):
 
     def read_edges(self) -> dict[str, Edge]:
         with self._backend.lock:
+            self._catch_up()
             edges = super().read_edges()
             with suppress(InvalidSystem):
                 topology = self._current()
@@ -144,6 +174,7 @@ class RemoteGrid(Grid, RemoteLive):
 
     def _solved(self, on_server: Callable[[], T], on_copy: Callable[[Live], T]) -> T:
         """Read from the server or, if buses without supply are islands there, from a copy that lacks them."""
+        self._catch_up()
         if self._model.has_nodes_of(self._topology):
             with suppress(SolveError):
                 return on_server()

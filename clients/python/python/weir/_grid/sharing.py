@@ -16,11 +16,11 @@ from weir._live.outputs import Document
 
 
 def shared_model(topology: Topology) -> Model:
-    """Return a model that is right for any values of its inputs, or else one without them.
+    """Return a model that is right for any values of its inputs, or else for the current ones.
 
     It has every bus that closing the switches would supply, so setting an input never changes its nodes or edges.
     What open switches cut off is an island. While injections depend on other devices, as after a distributed outage,
-    no model is right for all values. It then has no inputs for devices, so that the server rejects readings.
+    no model is right for all values. It keeps its inputs, with their times and agents, and `needs_revision`.
 
     The rest of the state exists only in this process. The *guard* is an input without effect that is named after a
     hash of that state, by which a client sees whether another one has changed it.
@@ -28,7 +28,8 @@ def shared_model(topology: Topology) -> Model:
     state = topology.state
     closed = _closed_topology(topology)
     if closed is None:
-        return Model(topology.table, guard=_guard(state))
+        without_powers = readings.with_readings(state, dict.fromkeys(state.devices.inputs.injections, 1.0))
+        return replace(model_with_inputs(topology), guard=_guard(without_powers), needs_revision=True)
 
     values = readings.read(state)
     without_readings = readings.with_readings(state, dict.fromkeys(values, 1.0))
