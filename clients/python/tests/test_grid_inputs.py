@@ -3,6 +3,7 @@
 import copy
 import json
 import random
+import urllib.error
 import urllib.request
 from typing import Any
 
@@ -161,6 +162,16 @@ def test_b_and_weights_of_a_grid_include_its_inputs(backend: Backend, substation
 
     cases = [weir.Case().set("East", -30), weir.Case().set_inputs({"East": 60, "Breaker": 0})]
     assert_allclose(grid.what_if(cases, report={"outputs": ["Double"]}).to_pandas().value, [20, 30])
+
+
+def test_server_rejects_other_values_of_a_switch(pp: Any, server: weir.server.Server, substation: Any) -> None:
+    grid = bridge(server, substation)
+    pp.create_switch(substation, 0, 0, "l", name="Added")
+    grid.update(substation)
+    for name in "Breaker", "Added":
+        with pytest.raises(urllib.error.HTTPError):
+            post(server, {name: 2})
+    assert [grid.inputs[name].value for name in ("Breaker", "Added")] == [0, 1]
 
 
 def test_time_is_rejected_where_it_would_be_ignored(backend: Backend, substation: Any) -> None:

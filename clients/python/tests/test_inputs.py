@@ -96,6 +96,14 @@ def test_invalid_use_of_inputs_applies_nothing(backend: Backend) -> None:
     assert_solves(system, A, B, heater=2, fan=1)
 
 
+def test_binary_input_takes_only_0_and_1(backend: Backend) -> None:
+    system = backend.live([[1]], [0], inputs=[weir.Input("relay", b={0: 3}, binary=True)])
+    system.set_inputs({"relay": 1})
+    with pytest.raises(weir.WeirError):
+        system.set_inputs({"relay": 2})
+    assert_allclose(system.x, [3])
+
+
 def test_index_is_not_taken_for_a_label(backend: Backend) -> None:
     system = backend.live(np.eye(2), [0, 0], labels=["1", "0"], inputs=[weir.Input("first", 3, b={0: 1})])
     system.add_inputs(weir.Input("second", 5, b={1: 1}))

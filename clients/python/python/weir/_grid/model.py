@@ -64,10 +64,15 @@ class Model:
 
     def open(self, network: Callable[..., T], **options: object) -> T:
         """Call `network`, which is :func:`weir.network` or :meth:`Server.network`."""
-        inputs = ValidInputs({"name": name, "value": self.values[name], **terms} for name, terms in self.terms.items())
+        inputs = ValidInputs(self._declaration(name) | {"value": self.values[name]} for name in self.terms)
         if self.guard:
             inputs.append({"name": self.guard})
         return self.table.open(network, inputs=inputs or None, **options)
+
+    def _declaration(self, name: str) -> Document:
+        """Return the definition of an input without its value. One with edges is a switch."""
+        terms = self.terms[name]
+        return {"name": name, **terms} | ({"binary": True} if "edges" in terms else {})
 
     @cached_property
     def _users(self) -> dict[tuple[str, str], list[str]]:
@@ -139,7 +144,7 @@ class Model:
 
     def _definition(self, name: str, new: Model) -> Document:
         """Define an input as in `new`. An existing one keeps its value, which another client may just have set."""
-        definition = {"name": name, **new.terms[name]}
+        definition = new._declaration(name)
         if name in self.quorums:
             definition["min_reporters"] = self.quorums[name]
         if name not in self.values:

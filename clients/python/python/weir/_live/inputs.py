@@ -42,6 +42,8 @@ class Input:
         The coefficient for each entry ``(row, column)`` of ``A``, in a system without edges.
     edges : str, int, tuple, or list of these
         The edges whose weights the value multiplies.
+    binary : bool
+        Whether every value but 0 and 1 is rejected, as for a breaker.
     min_reporters : int or None
         How many active agents must report the input before a server changes it. It overrides that of the system.
     """
@@ -52,6 +54,7 @@ class Input:
     b: Mapping[Any, float] = field(default_factory=dict)
     entries: Mapping[Any, float] = field(default_factory=dict)
     edges: EdgesLike = field(default_factory=list)
+    binary: bool = False
     min_reporters: int | None = None
 
 
@@ -128,6 +131,10 @@ def _input_document(item: Input) -> Document:
     document: Document = {"name": name, "edges": as_edge_ids(item.edges, "edges")}
     if item.value is not None:
         (document["value"],) = per_item(item.value, 1, f"value of `{name}`")
+    if item.binary not in (False, True):
+        raise InvalidOption(f"binary: expected True or False, found {item.binary!r}", "invalid_request")
+    if item.binary:
+        document["binary"] = True
     if item.min_reporters is not None:
         document["min_reporters"] = as_quorum(item.min_reporters)
 
