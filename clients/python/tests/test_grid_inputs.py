@@ -174,6 +174,14 @@ def test_server_rejects_other_values_of_a_switch(pp: Any, server: weir.server.Se
     assert [grid.inputs[name].value for name in ("Breaker", "Added")] == [0, 1]
 
 
+def test_tables_warn_of_doubtful_inputs(server: weir.server.Server, substation: Any) -> None:
+    grid = weir.from_pandapower(substation, server=server, min_reporters=2)
+    grid.report("meter", inputs={"East": 5})
+    for call in grid.worst_loadings, grid.to_pandapower:
+        with pytest.warns(weir.WeirWarning, match="quorum"):
+            call()
+
+
 def test_time_is_rejected_where_it_would_be_ignored(backend: Backend, substation: Any) -> None:
     grid = open_grid(backend, substation)
     for call in (

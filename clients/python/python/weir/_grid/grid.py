@@ -338,6 +338,7 @@ class Grid(DeviceMethods, Live):
         Added and redistributed injections become static generators.
         """
         base = self._current()
+        self._warn_of_doubts()
         return to_net(base if case is None else plans.after(base, as_case(base.state.devices, case)))
 
     def contingencies(self, *tables: str, slack: Slack = "single", all_circuits: bool = False) -> list[Case]:
@@ -382,9 +383,15 @@ class Grid(DeviceMethods, Live):
             )
         return WhatIfResults(screening.results(), is_counted=selection == "limits")
 
+    def _warn_of_doubts(self) -> None:
+        """Warn on behalf of a result that has no ``doubtful_inputs``."""
+        if count := self._network.doubtful_inputs():
+            warn(f"the result depends on inputs that are stale or lack a quorum ({count:,}); see Grid.inputs")
+
     def _snapshot(self) -> tuple[Topology, Flows]:
         with self._backend.lock:
             base = self._current()
+            self._warn_of_doubts()
             snapshot = self._backend.queries()[0] if isinstance(self._backend, InProcessBackend) else None
             return base, Flows(base.table) if snapshot is None else Flows(base.table, snapshot, self._model.translate)
 
