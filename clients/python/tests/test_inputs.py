@@ -104,6 +104,14 @@ def test_binary_input_takes_only_0_and_1(backend: Backend) -> None:
     assert_allclose(system.x, [3])
 
 
+def test_errors_name_the_input_and_the_unit_of_time(backend: Backend) -> None:
+    system = room(backend)
+    with pytest.raises(weir.errors.InvalidSystem, match="fan"):
+        system.set_inputs({"heater": 1, "fan": np.nan})
+    with pytest.raises(weir.errors.InvalidOption, match="seconds"):
+        system.set_inputs({"heater": 1}, time=1_000 * NOON.timestamp())
+
+
 def test_index_is_not_taken_for_a_label(backend: Backend) -> None:
     system = backend.live(np.eye(2), [0, 0], labels=["1", "0"], inputs=[weir.Input("first", 3, b={0: 1})])
     system.add_inputs(weir.Input("second", 5, b={1: 1}))

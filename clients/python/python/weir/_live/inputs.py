@@ -18,6 +18,8 @@ TimeLike: TypeAlias = datetime | float
 """A time with a time zone, or seconds since the Unix epoch."""
 
 MAX_REPORTERS = 2**16 - 1
+MAX_SECONDS = 1e11
+"""As seconds since the Unix epoch, this is the year 5138. As milliseconds, it is 1973."""
 MAX_CLOCK_SKEW = 300
 CLOCK_TOLERANCE = 2
 """As on a server, a time may be this many seconds ahead, and is that of a correct clock within that many."""
@@ -167,7 +169,12 @@ def _keys_and_numbers(values: Any, name: str) -> tuple[list[Any], list[float]]:
     if not (isinstance(values, Mapping) or has_index(values)):
         raise InvalidSystem(f"{name}: expected a mapping, found {type(values).__name__}", "invalid_system")
     items = list(values.items())
-    return [key for key, _ in items], per_item([value for _, value in items], len(items), name)
+    try:
+        return [key for key, _ in items], per_item([value for _, value in items], len(items), name)
+    except InvalidSystem:
+        for key, value in items:  # Name the key instead of its position.
+            per_item(value, 1, f"{name}[{key!r}]")
+        raise
 
 
 def input_values(values: Mapping[str, float]) -> dict[str, float]:
@@ -193,6 +200,9 @@ def time_field(time: TimeLike | None) -> Document:
     seconds = as_finite_float("time", time.timestamp() if isinstance(time, datetime) else time)
     if seconds < 0:
         raise InvalidOption(f"time: expected seconds since the Unix epoch, found {time}", "invalid_request")
+    if seconds > MAX_SECONDS:
+        detail = f"time: expected seconds since the Unix epoch, found {time}, which looks like a smaller unit"
+        raise InvalidOption(detail, "invalid_request", "divide milliseconds by 1,000")
     return {"timestamp": 1_000 * seconds}
 
 
