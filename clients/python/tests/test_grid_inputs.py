@@ -139,6 +139,11 @@ def test_reading_goes_to_the_device_with_its_name(pp: Any, backend: Backend, sub
     assert [grid.inputs[f"load {number}"].value for number in (1, 2, 3)] == [77, 20, 30]
 
 
+def test_late_power_is_counted_once(backend: Backend, substation: Any) -> None:
+    grid = open_grid(backend, substation).set_power("East", 1, time=START)
+    assert grid.set_power("East", 2, time=START - 1).superseded_values == 1
+
+
 def test_unusable_names_cause_one_warning(substation: Any) -> None:
     substation.switch["name"] = "Twin"
     with pytest.warns(weir.WeirWarning, match="switch 1") as caught:

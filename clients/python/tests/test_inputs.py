@@ -112,6 +112,13 @@ def test_errors_name_the_input_and_the_unit_of_time(backend: Backend) -> None:
         system.set_inputs({"heater": 1}, time=1_000 * NOON.timestamp())
 
 
+def test_late_values_are_counted(backend: Backend) -> None:
+    system = room(backend)
+    system.set_inputs({"heater": 5}, time=NOON)
+    system.set_inputs({"heater": 9, "fan": 2}, time=NOON - timedelta(seconds=1))
+    assert system.superseded_values == 1
+
+
 def test_index_is_not_taken_for_a_label(backend: Backend) -> None:
     system = backend.live(np.eye(2), [0, 0], labels=["1", "0"], inputs=[weir.Input("first", 3, b={0: 1})])
     system.add_inputs(weir.Input("second", 5, b={1: 1}))

@@ -182,6 +182,10 @@ class Live:
         """See :attr:`weir.Live.doubtful_inputs`."""
         return await _threads.run(self._server, lambda: self._system.doubtful_inputs)
 
+    async def superseded_values(self) -> int:
+        """See :attr:`weir.Live.superseded_values`."""
+        return await _threads.run(self._server, lambda: self._system.superseded_values)
+
     async def outputs(self, names: EdgesLike | None = None) -> weir.types.OutputValues:
         """Return a mapping of the listed :attr:`weir.Live.outputs`, or of all of them."""
         ids = None if names is None else as_edge_ids(names, "names")

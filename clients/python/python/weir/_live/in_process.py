@@ -335,6 +335,9 @@ class InProcessBackend:
             values = self._open_solver().inputs()
             return [InputValue(name, value, self.input_times.time(name)) for name, value in values]
 
+    def superseded_values(self) -> int:
+        return self.input_times.superseded
+
     def doubtful_inputs(self) -> int:
         return 0
 

@@ -209,6 +209,9 @@ def time_field(time: TimeLike | None) -> Document:
 class InputTimes:
     """Orders the values of a system in this process by their times, as a server does. Times are in seconds."""
 
+    superseded = 0
+    """The number of values that were skipped."""
+
     def __init__(self) -> None:
         self._measured: dict[str, float] = {}
         """The latest time that was given with a value."""
@@ -230,7 +233,9 @@ class InputTimes:
             return time < latest and not is_corrected
 
         values = update.get("inputs", {})
-        return update | {"inputs": {name: value for name, value in values.items() if not is_late(name)}}
+        remaining = {name: value for name, value in values.items() if not is_late(name)}
+        self.superseded += len(values) - len(remaining)
+        return update | {"inputs": remaining}
 
     def record(self, update: Document) -> None:
         """Record an update that was applied."""

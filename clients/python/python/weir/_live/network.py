@@ -66,6 +66,8 @@ class NetworkBackend(Protocol):
 
     def doubtful_inputs(self) -> int: ...
 
+    def superseded_values(self) -> int: ...
+
     def outputs(self, ids: list[EdgeId] | None) -> OutputValues:
         """Solve, and return the listed outputs or all of them."""
 
@@ -278,6 +280,11 @@ class NetworkMethods:
         """The value, time, state and reporters of each input, by name. Each access reads all of them."""
         return {value.name: value for value in self._network.inputs()}
 
+    @property
+    def superseded_values(self) -> int:
+        """How many values of inputs that were set through this object were skipped, because newer ones existed."""
+        return self._network.superseded_values()
+
     def set_inputs(self, values: Mapping[str, float], time: TimeLike | None = None) -> None:
         """Set the values of inputs, in one atomic update. Repeating it changes nothing.
 
@@ -288,6 +295,7 @@ class NetworkMethods:
         time : datetime.datetime or float, optional
             When the values were measured: with a time zone, or in seconds since the Unix epoch. A value is skipped if
             any client has set its input with a later time. Without a time, every value is applied.
+            :attr:`superseded_values` counts the skipped ones.
 
         Raises
         ------

@@ -288,6 +288,7 @@ class _Acknowledgement(TypedDict):
 class Acknowledgement(_Acknowledgement, total=False):
     durability: Literal["durable", "pending"]
     durable_within_ms: int
+    superseded: int
 
 
 class _UndeterminedGroup(TypedDict):

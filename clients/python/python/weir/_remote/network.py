@@ -63,6 +63,9 @@ class RemoteNetwork:
             return False
         return True
 
+    def superseded_values(self) -> int:
+        return self._session.superseded
+
     def doubtful_inputs(self) -> int:
         return self._session.synchronize()[0].get("doubtful_inputs", 0)
 

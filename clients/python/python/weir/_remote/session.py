@@ -114,6 +114,8 @@ class Session:
         self._copy_version = 0
         """The version that has the values of the local copy, once the pending updates are applied to it."""
         self._sequence = 0
+        self.superseded = 0
+        """The number of this client's values that the server has skipped as late."""
         self.report_time = 0
         """The timestamp of this client's latest agent report, in microseconds."""
         self._init_process_state()
@@ -438,6 +440,8 @@ class Session:
 
         ack: Acknowledgement = json.loads(response.read())
         self._check_copy(ack["system_version"], self._copy_version + 1)
+        if update.durable_at is None:  # A replay has been counted.
+            self.superseded += ack.get("superseded", 0)
 
         delays = {
             "durable": 0.0,
