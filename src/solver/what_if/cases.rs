@@ -124,14 +124,14 @@ impl WhatIf {
         index: usize,
         changes: Changes,
         workspace: &mut Workspace,
-    ) -> Result<Lane<'_>, Changes> {
+    ) -> Result<Lane<'_>, Box<Changes>> {
         let islands = match &self.network().edges {
             Some(edges) => self.base.islands.after(edges, &changes, &mut workspace.search),
             None => Cow::Borrowed(&self.base.islands),
         };
         match Compensation::new(&self.base, &changes, &islands, &mut workspace.inverse) {
             Some(compensation) => Ok(Lane { index, changes, islands, compensation }),
-            None => Err(changes),
+            None => Err(Box::new(changes)),
         }
     }
 

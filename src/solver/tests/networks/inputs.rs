@@ -211,7 +211,8 @@ fn invalid_edit_of_inputs_changes_nothing() {
     solver.apply(Update::new().add_input(input).add_input(Input::new("state").binary())).unwrap();
     let before = (dense(&solver), solver.network().cloned());
 
-    let invalid: [(fn(&mut Update) -> &mut Update, _); 11] = [
+    type Edit = fn(&mut Update) -> &mut Update;
+    let invalid: [(Edit, _); 11] = [
         (
             |update| update.add_input(Input::new("a").with_b(0, 1e100).with_b("n0", 1e100)),
             NetworkField::AddInputs,
