@@ -187,6 +187,8 @@ export interface components {
             matrix?: components["schemas"]["SparseMatrix"] | null;
             /** @description Multiplies the weights of these edges by the value. */
             edges?: components["schemas"]["EdgeId"][] | null;
+            /** @description Whether only 0 and 1 are valid, as for a breaker. */
+            binary?: boolean | null;
             /**
              * Format: int64
              * @description How many active agents must report the input before it follows them. It overrides that of the session.
@@ -2753,6 +2755,8 @@ export interface components {
             };
             /** @description The edges whose weights the value multiplies. */
             edges?: (number | string)[];
+            /** @description Whether only 0 and 1 are valid. */
+            binary?: boolean;
             /** Format: int64 */
             min_reporters?: number;
         };
