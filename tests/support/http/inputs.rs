@@ -73,8 +73,8 @@ pub(crate) fn open_with_history(server: SocketAddr) -> (Session, Vec<Value>) {
     session.apply("/costs", json!({"remove_inputs": ["unused"]}));
     session.apply("/inputs?timestamp=2000", json!({"load": 5}));
     session.apply("/inputs", json!({"gain": 2}));
-    for (agent, value) in [("north", 4), ("faulty", 900)] {
-        session.apply("/costs", input_report(agent, json!({"solar": value, "wind": value})));
+    for (agent, solar, wind) in [("north", 4, 4), ("faulty", 900, 5)] {
+        session.apply("/costs", input_report(agent, json!({"solar": solar, "wind": wind})));
     }
 
     let inputs = session.inputs("");
@@ -84,7 +84,7 @@ pub(crate) fn open_with_history(server: SocketAddr) -> (Session, Vec<Value>) {
         ["gain", 2.0, "good"],
         ["load", 5.0, "good"],
         ["solar", 0.0, "no_quorum"],
-        ["wind", 452.0, "good"],
+        ["wind", 4.5, "good"],
     ]);
     assert_eq!(Value::from_iter(readings), expected);
     (session, inputs)
