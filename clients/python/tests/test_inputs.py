@@ -154,11 +154,11 @@ def test_copy_has_the_inputs_and_their_times(clone: Any) -> None:
 
 def test_input_is_doubtful_until_a_quorum_reports_it(server: weir.server.Server) -> None:
     system = room(server, min_reporters=3, outputs=[weir.Output("air", {1: 1})])
-    system.report("liar", inputs={"heater": 900})
+    system.report("faulty", inputs={"heater": 900})
 
     assert_solves(system, A, B, heater=2, fan=1)
     heater = system.inputs["heater"]
-    assert (heater.state, heater.reporters) == ("no_quorum", (("liar", 900, False),))
+    assert (heater.state, heater.reporters) == ("no_quorum", (("faulty", 900, False),))
     assert system.doubtful_inputs == system.outputs[:].doubtful_inputs == 1
     assert system.what_if(weir.Case()).doubtful_inputs == system.sensitivities("air").doubtful_inputs == 1
     with system.watch("air") as watch:

@@ -53,7 +53,7 @@ pub struct InputsPlan {
 impl InputsPlan {
     /// Describes, for an error message, the first requirement that the section does not meet.
     pub(crate) fn unmet_requirement(&self) -> Option<&'static str> {
-        let outlasts_rounds = |time: Duration| {
+        let exceeds_rounds = |time: Duration| {
             is_valid_time_to_live(time) && time / ROUNDS_PER_TIME_TO_LIVE >= self.every.0
         };
         if self.byzantine >= self.honest {
@@ -64,7 +64,7 @@ impl InputsPlan {
             Some("4 to 10,000 `rounds`")
         } else if !EVERY.contains(&self.every.0) {
             Some("`every` to be between 50 ms and 3 s")
-        } else if !self.time_to_live().is_none_or(outlasts_rounds) {
+        } else if !self.time_to_live().is_none_or(exceeds_rounds) {
             Some("`time_to_live` to be between four times `every` and one day")
         } else {
             None
