@@ -41,11 +41,7 @@ pub fn apply_backlog(
             // A feed carries only edits. As in a running session, a rejected update is skipped.
             if let Some(SourcedUpdate { content: UpdateContent::Edits(edits), source, .. }) = update
             {
-                let _ = solve.apply_edits(
-                    edits,
-                    source,
-                    Arrival { now, wall_time, is_from_feed: true },
-                );
+                let _ = solve.apply_edits(edits, source, Arrival { now, wall_time });
             }
         }
     }

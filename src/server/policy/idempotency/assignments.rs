@@ -44,6 +44,15 @@ impl AssignmentOrder {
 }
 
 impl IdempotencyTable {
+    /// Checks that the sender of `source` has sent no newer update. `now` is in microseconds.
+    ///
+    /// # Errors
+    /// Returns the sender's latest key.
+    pub fn check_newest(&self, source: &UpdateSource, now: i64) -> Result<(), Watermark> {
+        let latest = self.latest(source);
+        if precedes(source, rank_of(latest), now) { Err(latest) } else { Ok(()) }
+    }
+
     /// Returns what remains of `update` without the values for which its sender has set newer ones, or
     /// `None` if that is all of it. `now` is in microseconds. O(1) unless the update is late.
     ///
@@ -55,12 +64,9 @@ impl IdempotencyTable {
         source: &UpdateSource,
         now: i64,
     ) -> Result<Option<Update>, Watermark> {
-        let latest = self.latest(source);
-        let is_newer = |mark: Rank| precedes(source, mark, now);
-        if !is_newer(rank_of(latest)) {
-            return Ok(None);
-        }
+        let Err(latest) = self.check_newest(source, now) else { return Ok(None) };
 
+        let is_newer = |mark: Rank| precedes(source, mark, now);
         let sender = sender_hash(source);
         let floor = self.assignments.floors.get(&sender).copied().unwrap_or(rank_of(latest));
         let has_newer =

@@ -13,11 +13,10 @@ use weir_policy::ids::{SystemVersion, UpdateSource};
 use weir_policy::session_size::SessionSize;
 use weir_protocol::problem::{Problem, ProblemKind};
 use weir_protocol::queries::system::system_arrays;
-use weir_runtime::moment::Moment;
 use weir_solver::advanced::{Diagnosis, LinearSystem, SolverExt, Work};
 use weir_solver::{Error, Network, Solver};
 
-use crate::solve::{Solve, UpdateVerdict};
+use crate::solve::{Arrival, Solve, UpdateVerdict};
 
 /// Approximate number of passes over a system that analyzing it and building its solver take.
 pub(super) const ANALYSIS_PASSES: u64 = 32;
@@ -93,11 +92,16 @@ impl Solve {
         &mut self,
         replacement: Replacement,
         source: Option<UpdateSource>,
-        now: Moment,
+        arrival: Arrival,
     ) -> Result<SystemVersion, UpdateVerdict> {
         let content = replacement.content();
         let (system, network) = content;
-        self.check_key(&content, source.as_ref(), now)?;
+        self.check_key(&content, source.as_ref(), arrival.now)?;
+        // A late replacement would undo everything that its sender has done since.
+        if let Some(source) = &source {
+            let order = self.accepted.check_newest(source, arrival.wall_time.unix_microseconds);
+            order.map_err(UpdateVerdict::TooOld)?;
+        }
         self.reserve_for_system(system, network)?;
 
         let version = SystemVersion(self.solver.version() + 1);

@@ -48,12 +48,11 @@ pub(super) struct UpdateBatch {
     feed_deferral: Option<Overload>,
 }
 
-/// When and how a client's edits have reached the session.
+/// When a client's edits have reached the session.
 #[derive(Clone, Copy)]
 pub(crate) struct Arrival {
     pub now: Moment,
     pub wall_time: Timestamp,
-    pub is_from_feed: bool,
 }
 
 /// An update that has been applied.
@@ -151,16 +150,13 @@ impl Solve {
         batch: &mut UpdateBatch,
         work: &mut Work,
     ) -> Result<UpdateVerdict, UpdateVerdict> {
-        let SourcedUpdate { content, source, is_from_feed, .. } = update;
+        let SourcedUpdate { content, source, .. } = update;
         let QuantumInput { now, agents, recording, .. } = batch.input;
+        let arrival = Arrival { now, wall_time: agents.node_time };
         let order = self.solver.order();
 
         let Committed { record, nodes, superseded } = match content {
-            UpdateContent::Edits(update) => self.apply_edits(
-                update,
-                source,
-                Arrival { now, wall_time: agents.node_time, is_from_feed },
-            )?,
+            UpdateContent::Edits(update) => self.apply_edits(update, source, arrival)?,
             UpdateContent::Report(report) => {
                 let previous_state = self.members().state(&report.agent);
                 let has_values = report.has_values();
@@ -173,7 +169,7 @@ impl Solve {
             }
             UpdateContent::Replacement(replacement) => {
                 *work += replacement.work();
-                let system_version = self.replace(*replacement, source, now)?;
+                let system_version = self.replace(*replacement, source, arrival)?;
                 batch.is_replaced = true;
                 return Ok(UpdateVerdict::Accepted { system_version, superseded: 0 });
             }
@@ -241,8 +237,7 @@ impl Solve {
             self.with_redefined_values_set(&sent).map_or_else(|| Arc::clone(&sent), Arc::new);
         let edits = update.len();
 
-        // All followers of a feed must apply the same edits, whichever of its keys they remember.
-        if let Some(source) = source.as_ref().filter(|_| !arrival.is_from_feed) {
+        if let Some(source) = &source {
             let remaining = self.accepted.without_superseded(&update, source, time);
             update = remaining.map_err(UpdateVerdict::TooOld)?.map_or(update, Arc::new);
         }

@@ -202,9 +202,13 @@ fn rejection_reason(verdict: &UpdateVerdict) -> Option<String> {
         UpdateVerdict::KeyConflict { .. } => {
             "a different update already used this idempotency key".to_owned()
         }
-        UpdateVerdict::TooOld(_) => "the update is too old to check for duplicates".to_owned(),
+        UpdateVerdict::TooOld(_) => {
+            "its sender has published newer values, or it is too old to check".to_owned()
+        }
         // A feed carries no reports. The holders of links must not learn the names of the agents.
-        UpdateVerdict::Report(_) => "it edits an entry of `b` that agents report".to_owned(),
+        UpdateVerdict::Report(_) => {
+            "it edits what agents report, or its timestamp is in the future".to_owned()
+        }
         UpdateVerdict::Replacement(_) => unreachable!("a feed carries no replacements"),
         UpdateVerdict::OutOfMemory(overload) => Problem::from(NodeError::from(*overload)).detail,
         UpdateVerdict::OverQuota(error) => format!("{error}; {}", error.hint()),

@@ -144,6 +144,22 @@ fn retried_replacement_does_not_undo_later_updates() {
 }
 
 #[test]
+fn late_replacement_does_not_undo_later_updates_of_its_sender() {
+    let server = TestServer::start();
+    let session = open(server.address, "", &diagonal(&[1.0]));
+    let edits = json!([{"index": 0, "new_value": 5}]);
+    let newer = json!({"source_node": "newton", "sequence": 2, "b_updates": edits});
+    assert_eq!(update(server.address, &session, &newer)["status"], "accepted");
+    let send = |key| put(server.address, &session, key, &diagonal(&[2.0, 3.0])).json();
+
+    assert_eq!(send("source_node=newton&sequence=1")["type"], "/problems/update-too-old");
+    assert_solution(server.address, &session, &[5.0]);
+
+    assert_eq!(send("source_node=other&sequence=1")["status"], "accepted");
+    assert_solution(server.address, &session, &[2.0, 3.0]);
+}
+
+#[test]
 fn rejected_replacement_leaves_the_session_unchanged() {
     let server = Process::start(&["--store", "none", "--max-memory", "2MB"]);
     let session = open(server.address, "&method=cg", &diagonal(&[1.0, 2.0]));

@@ -136,3 +136,15 @@ fn timestamp_in_seconds_is_rejected() {
 
     assert_eq!(response["errors"][0]["pointer"], "/timestamp");
 }
+
+#[test]
+fn sequence_numbers_order_the_values_in_a_feed() {
+    let server = TestServer::start();
+    let session = Session::open(server.address, &plant(json!({"feeds": ["meters"]})));
+    for (sequence, inputs) in [(8, json!({"load": 5})), (7, json!({"load": 9, "solar": 3}))] {
+        let body =
+            json!({"feed": "meters", "source_node": "rtu", "sequence": sequence, "inputs": inputs});
+        update(server.address, &body);
+    }
+    session.assert_solution(&[6.0, 6.0]);
+}
