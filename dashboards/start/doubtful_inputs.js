@@ -1,4 +1,4 @@
-// The table of a session's inputs that are stale or lack a quorum.
+// The table of a session's inputs whose state is not good.
 
 import { $ } from '../common/dom.js';
 import { createNote, createState, renderTable } from '../common/elements.js';
@@ -10,7 +10,11 @@ const MAX_NAMED_REPORTERS = 3;
 /** The server sends all doubtful inputs, so a long list is loaded less often: once in this time per input. */
 const RELOAD_MS_PER_INPUT = 2;
 
-const STATES = { stale: ['Stale', 'warning'], no_quorum: ['No quorum', 'warning'] };
+const STATES = {
+  stale: ['Stale', 'warning'],
+  no_quorum: ['No quorum', 'warning'],
+  unexpected: ['Unexpected', 'warning'],
+};
 
 /** @typedef {import('../../clients/javascript/src/wire.js').InputStatus} InputStatus */
 

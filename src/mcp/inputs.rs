@@ -56,8 +56,8 @@ pub(crate) fn describe_doubt(count: usize) -> String {
         return String::new();
     }
     format!(
-        "\nDoubtful inputs: {count}. They are stale or lack a quorum, and the error bounds do not \
-         cover that. `read_entries` lists them."
+        "\nDoubtful inputs: {count}. The error bounds do not cover them. `read_entries` lists them \
+         with their states."
     )
 }
 
@@ -67,6 +67,7 @@ impl fmt::Display for Input {
             InputQuality::Good => "good",
             InputQuality::Stale => "stale",
             InputQuality::NoQuorum => "no quorum",
+            InputQuality::Unexpected => "unexpected",
         };
         write!(f, "{} = {}, {state}", self.name, Decimal(self.value))?;
 

@@ -58,7 +58,7 @@ pub(crate) struct Summary {
     /// With the main outputs, how many of all outputs violate a limit.
     #[serde(skip_serializing_if = "is_default")]
     pub violated: usize,
-    /// The number of inputs that are stale or lack a quorum.
+    /// The number of inputs whose state is not good.
     #[serde(skip_serializing_if = "is_default")]
     pub doubtful_inputs: usize,
     /// The requested inputs, or else the first few, beginning with the doubtful ones.

@@ -88,7 +88,7 @@ export interface Solution {
   accuracyWarning?: string;
   /** If this is not empty, `x` is one of many solutions. */
   undetermined: Undetermined[];
-  /** The number of inputs that are stale or lack a quorum. `x` rests on their last values. */
+  /** The number of inputs whose state is not good. `x` rests on their last values. */
   doubtfulInputs: number;
 }
 
@@ -118,7 +118,7 @@ export interface State {
   relativeResidual: number;
   errorBound: number;
   errorBoundKind: BoundKind;
-  /** The number of inputs that are stale or lack a quorum. */
+  /** The number of inputs whose state is not good. */
   doubtfulInputs: number;
   /** The strategy that applied the latest updates, and the time it took. */
   strategy?: { name: string; elapsedMs: number };
@@ -179,6 +179,8 @@ export interface Input {
   edges?: readonly EdgeId[];
   /** Whether only 0 and 1 are valid, as for a breaker. */
   binary?: boolean;
+  /** The value for which the rest of the system was computed. At any other, a server counts the input as doubtful. */
+  expected?: number;
   /** On a server, how many active agents must report the input before it follows them. */
   minReporters?: number;
 }
@@ -189,8 +191,11 @@ export interface InputValue {
   value: number;
   /** When the value was measured or, without a time, when it arrived. A value from a definition has none. */
   time?: Date;
-  /** `stale` if its agents are silent, and `no_quorum` if too few confirm it. In WebAssembly, it is always `good`. */
-  state: 'good' | 'stale' | 'no_quorum';
+  /**
+   * `stale` if its agents are silent, `no_quorum` if too few confirm it, and `unexpected` if it differs from its
+   * `expected` value. In WebAssembly, it is always `good`.
+   */
+  state: 'good' | 'stale' | 'no_quorum' | 'unexpected';
   /** The agents that have a value for the input. */
   reporters: { agent: string; value: number; silent: boolean }[];
   /** On a server, the quorum, if the input or its session sets one. */
@@ -248,7 +253,7 @@ export interface OutputValue {
 
 export interface Outputs {
   version: number;
-  /** The number of inputs that are stale or lack a quorum. */
+  /** The number of inputs whose state is not good. */
   doubtfulInputs: number;
   outputs: OutputValue[];
 }
@@ -298,7 +303,7 @@ export interface CaseResult {
   baseViolations: number;
   /** The number of limits that no case can check, because an island exists without any case. */
   baseUndetermined: number;
-  /** The number of inputs that are stale or lack a quorum. */
+  /** The number of inputs whose state is not good. */
   doubtfulInputs: number;
   values: OutputValue[];
   /** The number of violations that are new or worse. `null` if the case failed, or the report is not `limits`. */
@@ -315,7 +320,7 @@ export interface CaseResult {
 /** The derivatives of an output that are largest in magnitude. */
 export interface Sensitivities {
   version: number;
-  /** The number of inputs that are stale or lack a quorum. */
+  /** The number of inputs whose state is not good. */
   doubtfulInputs: number;
   output: OutputValue;
   /** With respect to entries of `b`. */

@@ -27,6 +27,7 @@ const INPUT = {
   matrix: ANY,
   edges: ANY,
   binary: optional(BOOLEAN),
+  expected: optional(NUMBER),
   minReporters: optional(QUORUM),
 };
 const MATRIX = { rows: listOf(ID), cols: listOf(ID), values: listOf(NUMBER) };
@@ -66,7 +67,7 @@ function toMatrixTerms(given, path, code) {
 export function toInputs(given, code) {
   return Array.from(listed(given), (input, k) => {
     const path = `inputs[${k}]`;
-    const { name, value, b, matrix, edges, binary, minReporters } = checked(input, INPUT, path, code);
+    const { name, value, b, matrix, edges, binary, expected, minReporters } = checked(input, INPUT, path, code);
     return {
       name,
       value: value ?? undefined,
@@ -74,6 +75,7 @@ export function toInputs(given, code) {
       matrix: matrix == null ? undefined : toMatrixTerms(matrix, `${path}.matrix`, code),
       edges: edges == null ? undefined : toEdgeIds(edges, `${path}.edges`, code),
       binary: binary || undefined,
+      expected: expected ?? undefined,
       min_reporters: minReporters ?? undefined,
     };
   });

@@ -1444,7 +1444,7 @@ export interface components {
             missed_feed_updates?: boolean;
             /**
              * Format: int64
-             * @description Number of inputs that are stale or lack a quorum. Present if there are any.
+             * @description Number of inputs whose state is not good. Present if there are any.
              */
             doubtful_inputs?: number;
             system_version: components["schemas"]["SystemVersion"];
@@ -2234,7 +2234,7 @@ export interface components {
             missed_feed_updates?: boolean;
             /**
              * Format: int64
-             * @description Number of inputs that are stale or lack a quorum. Present if there are any.
+             * @description Number of inputs whose state is not good. Present if there are any.
              */
             doubtful_inputs?: number;
             /** @description The latest system version for which `x` is known to meet the tolerance. */
@@ -2805,7 +2805,7 @@ export interface components {
             converged: boolean;
             /**
              * Format: int64
-             * @description Number of inputs that are stale or lack a quorum. Present if there are any.
+             * @description Number of inputs whose state is not good. Present if there are any.
              */
             doubtful_inputs?: number;
             /** @description In the order of `names`; without it, the edges and then the other outputs. */
@@ -2916,7 +2916,7 @@ export interface components {
             system_version: components["schemas"]["SystemVersion"];
             /**
              * Format: int64
-             * @description Number of inputs that are stale or lack a quorum. Present if there are any.
+             * @description Number of inputs whose state is not good. Present if there are any.
              */
             doubtful_inputs?: number;
             /** @description The output `y`, with its current value. */
@@ -3311,7 +3311,7 @@ export interface components {
             missed_feed_updates?: boolean;
             /**
              * Format: int64
-             * @description Number of inputs that are stale or lack a quorum. Present if there are any.
+             * @description Number of inputs whose state is not good. Present if there are any.
              */
             doubtful_inputs?: number;
             /** Format: int64 */
@@ -3792,7 +3792,7 @@ export interface components {
             missed_feed_updates?: boolean;
             /**
              * Format: int64
-             * @description Number of inputs that are stale or lack a quorum. Present if there are any.
+             * @description Number of inputs whose state is not good. Present if there are any.
              */
             doubtful_inputs?: number;
             /** @description Present if `residual_norm` and `relative_residual` are upper bounds instead of measurements. */
@@ -3998,7 +3998,7 @@ export interface components {
             missed_feed_updates?: boolean;
             /**
              * Format: int64
-             * @description Number of inputs that are stale or lack a quorum. Present if there are any.
+             * @description Number of inputs whose state is not good. Present if there are any.
              */
             doubtful_inputs?: number;
             /** @description In a live session, the system version that `x` solves, and to which `criteria` and `current_state` refer. It may be earlier than `system_version`. A version that is superseded before it is solved or put to a vote gets no signal. */
@@ -4125,7 +4125,7 @@ export interface components {
             missed_feed_updates?: boolean;
             /**
              * Format: int64
-             * @description Number of inputs that are stale or lack a quorum. Present if there are any.
+             * @description Number of inputs whose state is not good. Present if there are any.
              */
             doubtful_inputs?: number;
             /**
@@ -4191,7 +4191,7 @@ export interface components {
             missed_feed_updates?: boolean;
             /**
              * Format: int64
-             * @description Number of inputs that are stale or lack a quorum. Present if there are any.
+             * @description Number of inputs whose state is not good. Present if there are any.
              */
             doubtful_inputs?: number;
             /**
@@ -4238,7 +4238,7 @@ export interface components {
             outputs: components["schemas"]["OutputValue"][];
             /**
              * Format: int64
-             * @description Number of inputs that are stale or lack a quorum. Present if there are any.
+             * @description Number of inputs whose state is not good. Present if there are any.
              */
             doubtful_inputs?: number;
         };
@@ -4665,7 +4665,7 @@ export interface components {
             base_undetermined: number;
             /**
              * Format: int64
-             * @description Number of inputs that are stale or lack a quorum. Present if there are any.
+             * @description Number of inputs whose state is not good. Present if there are any.
              */
             doubtful_inputs?: number;
         };

@@ -280,6 +280,7 @@ def test_readings_apply_during_a_distributed_outage(server: weir.server.Server) 
         shared = copy.deepcopy(net)
         shared.gen.loc[:1, "p_mw"] = [0, net.gen.p_mw[1] + power]
         shared.load.loc[0, "p_mw"] = power
+        assert server.open("grid").doubtful_inputs == (sender is second)
         assert_flows(first.outputs[:], shared, "outage")
         assert_flows(server.open("grid").outputs[:], shared, "another client")
 
@@ -288,6 +289,36 @@ def test_readings_apply_during_a_distributed_outage(server: weir.server.Server) 
     net.gen.loc[:1, "p_mw"] = [200, 400]
     net.load.loc[0, "p_mw"] = 200
     assert_flows(second.what_if(weir.Case(), report={"outputs": "all"})[0].outputs, net, "restored")
+
+
+def test_other_clients_see_the_right_flows_or_a_doubt_during_a_distributed_outage(
+    pp: Any, server: weir.server.Server
+) -> None:
+    doubts = []
+    for seed, outage in enumerate(["gen 0", ("sgen", 0), "line 3", "trafo 3", "bus 2"]):
+        rng = random.Random(seed)
+        net = switched_net(pp, rng)
+        net.switch["closed"] = True
+        local = weir.from_pandapower(net).outage(outage, slack="distributed")
+        with bridge(server, net).outage(outage, slack="distributed") as grid:
+            for name in rng.sample(sorted(local.inputs), 12) + ["gen 0", "Wind"]:
+                reading = {name: 0 if name.startswith("CB") else rng.uniform(1, 60)}
+                if name.startswith("CB") and not grid._model.expected:
+                    continue  # This could leave an island, which other clients cannot solve.
+                post(server, reading)
+                local.set_inputs(reading)
+                expected = {name: output.value for name, output in local.outputs[:].items()}
+
+                other = server.open("grid")
+                doubts.append(other.inputs[name].state == "unexpected")
+                if not doubts[-1]:
+                    assert {name: other.outputs[name].value for name in expected} == pytest.approx(expected, abs=1e-3)
+
+                flows = grid.outputs[:]
+                assert {name: flows[name].value for name in expected} == pytest.approx(expected, abs=1e-3)
+                assert flows.doubtful_inputs == 0
+            server.delete("grid")
+    assert 5 < sum(doubts) < len(doubts) / 2
 
 
 def test_distributed_outage_keeps_readings_with_their_times_and_states(
@@ -337,6 +368,7 @@ def test_link_that_a_switch_cuts_off_is_never_wrong(pp: Any, server: weir.server
 
     assert grid.open_switch("Breaker").outputs["Double"].value == pytest.approx(120)
     post(server, {"Breaker": 1})
+    assert server.open("grid").doubtful_inputs == 1
     assert grid.outputs["Double"].value == pytest.approx(100)
     assert grid.open_switch("Breaker").outputs["Double"].value == pytest.approx(120)
     assert grid.close_switch("Breaker").outputs["Double"].value == pytest.approx(100)

@@ -166,9 +166,9 @@ impl Digested for NetworkEdits {
 
 impl Digested for Input {
     fn write(&self, input: &mut DigestInput) {
-        let Self { name, value, b, entries, edges, binary, min_reporters } = self;
+        let Self { name, value, b, entries, edges, binary, expected, min_reporters } = self;
         input.add(name).add(value).add(b).add(entries).add(edges);
-        input.add(binary).add(min_reporters.map(u32::from));
+        input.add(binary).add(expected).add(min_reporters.map(u32::from));
     }
 }
 

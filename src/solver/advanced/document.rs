@@ -55,6 +55,9 @@ pub struct InputDocument {
     /// Whether only 0 and 1 are valid.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     binary: bool,
+    /// The value for which the rest of the system was computed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    expected: Option<f64>,
     #[serde(skip_serializing_if = "Option::is_none")]
     min_reporters: Option<u16>,
 }
@@ -257,13 +260,13 @@ impl From<Output> for OutputDocument {
 
 impl From<InputDocument> for Input {
     fn from(
-        InputDocument { name, value, b, matrix, edges, binary, min_reporters }: InputDocument,
+        InputDocument { name, value, b, matrix, edges, binary, expected, min_reporters }: InputDocument,
     ) -> Self {
         let b = b.into_iter().map(|(row, coefficient)| (row.into(), coefficient)).collect();
         let SparseMatrix { rows, cols, values } = matrix.unwrap_or_default();
         let positions = rows.into_iter().zip(cols);
         let entries = positions.zip(values).map(|((row, col), value)| (row, col, value)).collect();
-        Self { name, value, b, entries, edges, binary, min_reporters }
+        Self { name, value, b, entries, edges, binary, expected, min_reporters }
     }
 }
 
@@ -276,26 +279,29 @@ impl InputDocument {
         };
         let label = |id: Id| network.label(index(id));
 
-        let document = |Input { name, value, b, entries, edges, binary, min_reporters }| {
-            let b = b.into_iter().map(|(row, coefficient)| (label(row).to_string(), coefficient));
-            let edges = edges.into_iter().map(|edge| network.output_name(index(edge)).into());
-            let mut matrix = SparseMatrix::default();
-            for (row, col, coefficient) in entries {
-                matrix.rows.push(label(row));
-                matrix.cols.push(label(col));
-                matrix.values.push(coefficient);
-            }
-            let matrix = (!matrix.values.is_empty()).then_some(matrix);
-            Self {
-                name,
-                value,
-                b: b.collect(),
-                matrix,
-                edges: edges.collect(),
-                binary,
-                min_reporters,
-            }
-        };
+        let document =
+            |Input { name, value, b, entries, edges, binary, expected, min_reporters }| {
+                let b =
+                    b.into_iter().map(|(row, coefficient)| (label(row).to_string(), coefficient));
+                let edges = edges.into_iter().map(|edge| network.output_name(index(edge)).into());
+                let mut matrix = SparseMatrix::default();
+                for (row, col, coefficient) in entries {
+                    matrix.rows.push(label(row));
+                    matrix.cols.push(label(col));
+                    matrix.values.push(coefficient);
+                }
+                let matrix = (!matrix.values.is_empty()).then_some(matrix);
+                Self {
+                    name,
+                    value,
+                    b: b.collect(),
+                    matrix,
+                    edges: edges.collect(),
+                    binary,
+                    expected,
+                    min_reporters,
+                }
+            };
         network.input_definitions().into_iter().map(document).collect()
     }
 }

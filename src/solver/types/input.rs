@@ -3,7 +3,7 @@
 use crate::types::network::{Id, MAX_NAME_BYTES};
 
 /// Estimated memory of an input, without its name and its terms.
-pub(crate) const BYTES_PER_INPUT: usize = 176;
+pub(crate) const BYTES_PER_INPUT: usize = 240;
 
 /// Estimated memory of one term of an input, with the value that depends on it.
 pub(crate) const BYTES_PER_INPUT_TERM: usize = 256;
@@ -41,6 +41,9 @@ pub struct Input {
     pub edges: Vec<Id>,
     /// Whether the input is a state, such as that of a breaker, for which only 0 and 1 are valid.
     pub binary: bool,
+    /// The value for which the rest of the system was computed, if that depends on the input in a way
+    /// that its terms cannot express. See [`Network::unexpected_inputs`](crate::Network::unexpected_inputs).
+    pub expected: Option<f64>,
     /// How many agents must report the input before a server changes it. The solver only stores this.
     pub min_reporters: Option<u16>,
 }

@@ -26,7 +26,7 @@ fn examples() -> Value {
         "remove_inputs": ["old"],
         "add_inputs": [{
             "name": "new", "value": 1.0, "b": { "a": -1.0 }, "matrix": matrix, "edges": ["ab"],
-            "binary": true, "min_reporters": 3,
+            "binary": true, "expected": 0.0, "min_reporters": 3,
         }],
         "inputs": { "load": 2.0, "breaker": 0.0 },
         "add_edges": {

@@ -68,7 +68,7 @@ pub(crate) fn open_with_history(server: SocketAddr) -> (Session, Vec<Value>) {
     let session = Session::open(server, &system);
 
     let diagonal = json!({"rows": [0], "cols": [0], "values": [1]});
-    let added = json!([{"name": "gain", "matrix": diagonal}, {"name": "unused"}, {"name": "wind"}]);
+    let added = json!([{"name": "gain", "matrix": diagonal, "expected": 1}, {"name": "unused"}, {"name": "wind"}]);
     session.apply("/costs", json!({"add_inputs": added}));
     session.apply("/costs", json!({"remove_inputs": ["unused"]}));
     session.apply("/inputs?timestamp=2000", json!({"load": 5}));
@@ -81,7 +81,7 @@ pub(crate) fn open_with_history(server: SocketAddr) -> (Session, Vec<Value>) {
     let readings =
         inputs.iter().map(|input| json!([input["name"], input["value"], input["state"]]));
     let expected = json!([
-        ["gain", 2.0, "good"],
+        ["gain", 2.0, "unexpected"],
         ["load", 5.0, "good"],
         ["solar", 0.0, "no_quorum"],
         ["wind", 4.5, "good"],

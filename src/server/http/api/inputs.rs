@@ -32,7 +32,7 @@ struct ListParams {
     /// Return only these inputs. Several names can be separated by commas, and each is
     /// percent-decoded again after the list is split.
     names: Option<Vec<String>>,
-    /// Return only the inputs that are stale or lack a quorum.
+    /// Return only the inputs whose state is not good.
     state: Option<StateFilter>,
     #[serde(flatten)]
     version: VersionParams,

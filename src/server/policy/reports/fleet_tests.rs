@@ -69,7 +69,10 @@ impl Session {
     fn report_breaker(&mut self, agent: &str, state: f64) -> (Option<f64>, InputQuality) {
         let inputs = [("breaker".to_owned(), state)].into();
         self.apply(CostReport { inputs, ..report(agent, vec![]) }).unwrap();
-        (self.breaker, self.reports.quality_of(&InputId::named("breaker"), self.rules.aggregation))
+        (
+            self.breaker,
+            self.reports.quality_of(&InputId::named("breaker"), None, self.rules.aggregation),
+        )
     }
 
     fn wait(&mut self, seconds: i64) {
@@ -95,7 +98,7 @@ impl Session {
     }
 
     fn state(&self) -> (f64, usize) {
-        (self.b[0], self.reports.doubtful_count())
+        (self.b[0], self.reports.doubtful_count(None))
     }
 }
 
@@ -299,7 +302,7 @@ fn input_that_has_never_had_a_quorum_stays_doubtful_after_a_withdrawal() {
 
     session.apply(CostReport { withdraws: true, ..report("faulty", vec![]) }).unwrap();
 
-    assert_eq!((session.breaker, session.reports.doubtful_count()), (None, 1));
+    assert_eq!((session.breaker, session.reports.doubtful_count(None)), (None, 1));
 }
 
 #[test]
@@ -323,4 +326,29 @@ fn two_agents_that_contradict_each_other_are_doubtful() {
 
     session.report("b", 900.0);
     assert_eq!(session.state(), (460.0, 1));
+}
+
+#[test]
+fn dead_agents_of_a_session_from_an_earlier_format_are_no_part_of_its_fleet() {
+    let mut session = Session::new(CostAggregation::Median, None);
+    let dead = ["a", "b", "c", "d"];
+    let alive = ["e", "f", "g"];
+    let mut slots = BTreeMap::new();
+    let mut members = vec![];
+    for (name, index) in dead.into_iter().chain(alive).zip(0..) {
+        let age = if dead.contains(&name) { 3_600 * SECOND } else { 0 };
+        slots.insert(name.to_owned(), AgentSlot { index, key: None, values: 1 });
+        members.push((name.to_owned(), Member::new(AgentState::Active, session.now - age)));
+    }
+    let values = (0..7).map(|slot| StoredValue::new(slot, 100.0, 1.0)).collect();
+    let votes = [(InputId::Entry(0), Votes { values, decision: None })].into();
+    let members = members.into_iter().collect();
+    session.reports = Reports::from_parts(votes, BTreeMap::new(), slots, BTreeMap::new(), members);
+
+    session.run(&alive, 400.0, 400);
+    assert_eq!(session.state(), (400.0, 0));
+
+    session.wait(60);
+    session.run(&["e"], 900.0, 60);
+    assert_eq!(session.state(), (400.0, 1));
 }

@@ -65,6 +65,8 @@ pub enum InputQuality {
     Stale,
     /// Too few active agents report the input or confirm its change, so it has kept its value.
     NoQuorum,
+    /// The input differs from its `expected` value, for which the rest of the system was computed.
+    Unexpected,
 }
 
 impl Reports {
@@ -166,10 +168,36 @@ impl Reports {
         voted.or(set).filter(|time| *time != StoredValue::NEVER)
     }
 
-    pub fn quality_of(&self, id: &InputId, aggregation: CostAggregation) -> InputQuality {
-        let Some(votes) = self.votes.get(id).filter(|votes| votes.is_doubtful()) else {
-            return InputQuality::Good;
+    /// Returns the number of inputs that are not good. O(1), unless some are stale or lack a quorum, and
+    /// others differ from their expected values in `network`: then O(those others · log inputs).
+    pub fn doubtful_count(&self, network: Option<&Network>) -> usize {
+        let Some(unexpected) = network.map(Network::unexpected_inputs) else {
+            return self.doubtful_count;
         };
+        if self.doubtful_count == 0 {
+            return unexpected.len();
+        }
+        let ids = unexpected.iter().cloned().map(InputId::Named);
+        self.doubtful_count + ids.filter(|id| self.doubtful_votes(id).is_none()).count()
+    }
+
+    fn doubtful_votes(&self, id: &InputId) -> Option<&Votes> {
+        self.votes.get(id).filter(|votes| votes.is_doubtful())
+    }
+
+    pub fn quality_of(
+        &self,
+        id: &InputId,
+        network: Option<&Network>,
+        aggregation: CostAggregation,
+    ) -> InputQuality {
+        if let (InputId::Named(name), Some(network)) = (id, network)
+            && network.unexpected_inputs().contains(name)
+        {
+            return InputQuality::Unexpected;
+        }
+        let Some(votes) = self.doubtful_votes(id) else { return InputQuality::Good };
+
         let has_had_value = votes.decision.is_some_and(|decision| decision.value.is_some());
         let is_silent = |stored: &StoredValue| stored.is_silent;
         let is_stale = match aggregation {

@@ -30,7 +30,7 @@ use weir_solver::{Network, Update};
 
 use crate::cost_merge::CostAggregation;
 use crate::ids::{PublicKey, SystemVersion};
-use crate::reports::membership::{AgentState, MAX_AGENTS, MAX_TRACKED_AGENTS, Membership};
+use crate::reports::membership::{AgentState, MAX_AGENTS, MAX_TRACKED_AGENTS, Member, Membership};
 
 /// Each agent's latest value for each input. An input has at most [`MAX_AGENTS`] values.
 #[derive(Debug, Clone, Default, PartialEq)]
@@ -80,11 +80,22 @@ impl Reports {
     ) -> Self {
         let silent = slots.iter().filter(|(name, _)| members.is_silent(name));
         let silent = BTreeSet::from_iter(silent.map(|(_, slot)| slot.index));
+        let last_heard = |(name, member): (&String, &Member)| {
+            slots.get(name).map(|slot| (slot.index, member.last_heard))
+        };
+        let last_heard = BTreeMap::from_iter(members.iter().filter_map(last_heard));
+
         let name_bytes = records.keys().map(|name| name.len()).sum();
         let mut reports = Self { records, name_bytes, slots, latest, members, ..Self::default() };
         for (id, mut votes) in votes {
             for stored in &mut votes.values {
                 stored.is_silent = silent.contains(&stored.slot);
+                // Earlier formats have no times of values, without which dead agents would join the fleet.
+                if votes.decision.is_none()
+                    && let Some(&time) = last_heard.get(&stored.slot)
+                {
+                    stored.received_at = time;
+                }
             }
             reports.replace_votes(id, Some(votes));
         }
@@ -98,11 +109,6 @@ impl Reports {
 
     pub fn records(&self) -> &BTreeMap<Arc<str>, InputRecord> {
         &self.records
-    }
-
-    /// Returns the number of inputs that are stale or lack a quorum.
-    pub fn doubtful_count(&self) -> usize {
-        self.doubtful_count
     }
 
     /// Validates `report` for a system with `order` unknowns and at most `max_agents` active agents.

@@ -116,6 +116,14 @@ impl Votes {
         aggregation.merge(self.values.iter().filter(counts).map(StoredValue::agent_value).collect())
     }
 
+    /// Returns the number of values that are at most [`FLEET_MEMORY`] older than the newest.
+    fn recent_count(&self) -> usize {
+        let times = self.values.iter().map(|stored| stored.received_at);
+        let newest = times.clone().max().unwrap_or(StoredValue::NEVER);
+        let earliest = newest.saturating_sub(FLEET_MEMORY.as_micros() as i64);
+        times.filter(|time| *time >= earliest).count()
+    }
+
     pub(super) fn active(&self) -> impl Iterator<Item = &StoredValue> {
         self.values.iter().filter(|stored| !stored.is_silent)
     }
@@ -142,7 +150,7 @@ impl Ballot {
         let decision = votes.decision.unwrap_or_else(|| Decision {
             value: votes.aggregate(aggregation),
             time: None,
-            fleet: votes.values.len() as u16,
+            fleet: votes.recent_count() as u16,
             reduced_since: None,
             is_doubtful: false,
         });

@@ -37,6 +37,8 @@ pub struct Input {
     pub edges: Option<Vec<EdgeId>>,
     /// Whether only 0 and 1 are valid, as for a breaker.
     pub binary: Option<bool>,
+    /// The value for which the rest of the system was computed. At any other, the input is doubtful.
+    pub expected: Option<f64>,
     /// How many active agents must report the input before it follows them. It overrides that of the
     /// session.
     #[schemars(range(min = 1, max = MAX_AGENTS))]
@@ -86,7 +88,8 @@ pub(crate) fn validate_inputs(
     findings: &mut Findings,
 ) -> Vec<weir_solver::Input> {
     let inputs = inputs.into_iter().enumerate().map(|(index, input)| {
-        let Input { name: Name(name), value, b, matrix, edges, binary, min_reporters } = input;
+        let Input { name: Name(name), value, b, matrix, edges, binary, expected, min_reporters } =
+            input;
         let entries = matrix.map(|matrix| {
             matrix.check(&format!("{field}/{index}/matrix"), findings);
             let positions = matrix.rows.into_ids().zip(matrix.cols.into_ids());
@@ -100,6 +103,7 @@ pub(crate) fn validate_inputs(
             entries: entries.unwrap_or_default(),
             edges: edges.into_iter().flatten().map(|EdgeId(edge)| edge).collect(),
             binary: binary.unwrap_or_default(),
+            expected,
             min_reporters: min_reporters.map(|count| count as u16),
         }
     });

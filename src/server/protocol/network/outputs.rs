@@ -22,7 +22,7 @@ pub struct OutputsResponse {
     pub system_version: SystemVersion,
     /// Whether `x` meets the tolerance at `system_version`. The error bounds hold in either case.
     pub converged: bool,
-    /// Number of inputs that are stale or lack a quorum. Present if there are any.
+    /// Number of inputs whose state is not good. Present if there are any.
     #[serde(skip_serializing_if = "is_default")]
     pub doubtful_inputs: usize,
     /// In the order of `names`; without it, the edges and then the other outputs.

@@ -76,7 +76,7 @@ impl SensitivitiesRequest {
 pub struct SensitivitiesResponse {
     pub session_id: SessionName,
     pub system_version: SystemVersion,
-    /// Number of inputs that are stale or lack a quorum. Present if there are any.
+    /// Number of inputs whose state is not good. Present if there are any.
     #[serde(skip_serializing_if = "is_default")]
     pub doubtful_inputs: usize,
     #[serde(flatten)]

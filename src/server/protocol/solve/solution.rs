@@ -25,7 +25,7 @@ pub struct SolutionResponse<'a> {
     /// system than its publishers intended. It remains until the system is replaced.
     #[serde(skip_serializing_if = "is_default")]
     pub missed_feed_updates: bool,
-    /// Number of inputs that are stale or lack a quorum. Present if there are any.
+    /// Number of inputs whose state is not good. Present if there are any.
     #[serde(skip_serializing_if = "is_default")]
     pub doubtful_inputs: usize,
     pub system_version: SystemVersion,

@@ -30,7 +30,7 @@ pub struct WatchedOutputs {
     /// With `outputs=limits`, those whose state has changed, or in a subscription's first such
     /// frame those that are not `within`. Otherwise, all that the subscriber has listed.
     pub outputs: Vec<OutputValue>,
-    /// Number of inputs that are stale or lack a quorum. Present if there are any.
+    /// Number of inputs whose state is not good. Present if there are any.
     #[serde(default, skip_serializing_if = "is_default")]
     pub doubtful_inputs: usize,
     /// Released when the socket has written the frame.

@@ -16,6 +16,11 @@ use crate::solve::Solve;
 const ENTRIES_PER_ITEM: usize = 32;
 
 impl Solve {
+    /// Returns the number of inputs that are not good.
+    pub(crate) fn doubtful_inputs(&self) -> usize {
+        self.reports.doubtful_count(self.solver.network())
+    }
+
     /// Predicts the work of [`list_inputs`](Self::list_inputs), in matrix entries.
     pub(super) fn input_list_work(&self, selection: &InputSelection) -> u64 {
         let declared = self.solver.network().map_or(0, |network| network.inputs().len());
@@ -48,7 +53,7 @@ impl Solve {
         let mut bytes = 0;
         for id in lister.select(&query.selection) {
             let id = id?;
-            let state = self.reports.quality_of(&id, rules.aggregation);
+            let state = self.reports.quality_of(&id, self.solver.network(), rules.aggregation);
             if query.selection.only_doubtful && state == InputQuality::Good {
                 continue;
             }

@@ -203,7 +203,7 @@ impl Solve {
             matrix,
             b,
             network,
-            doubtful_inputs: self.reports.doubtful_count(),
+            doubtful_inputs: self.doubtful_inputs(),
         }
     }
 
@@ -219,7 +219,7 @@ impl Solve {
         let values = values?;
         let system_version = self.system_version();
         let converged = self.solver.is_settled();
-        let doubtful_inputs = self.reports.doubtful_count();
+        let doubtful_inputs = self.doubtful_inputs();
         Ok(OutputsResult { system_version, converged, doubtful_inputs, values })
     }
 
@@ -249,7 +249,7 @@ impl Solve {
             nonzeros,
             converged: self.solver.is_settled(),
             missed_feed_updates: false,
-            doubtful_inputs: self.reports.doubtful_count(),
+            doubtful_inputs: self.doubtful_inputs(),
             entries: vec![],
             labels: labels.map(|all| rows.iter().map(|&row| all[row].clone()).collect()),
             touched_entries: 0,

@@ -306,7 +306,7 @@ impl State {
             published.system_version = resume_solve(&mut solve, restored);
         }
         solve.charge_to(memory);
-        summary.count_agents(solve.reports());
+        summary.count_agents(&solve);
 
         let history = match &restored {
             Some(restored) => SessionHistory::of_restored(restored, wall),

@@ -4,7 +4,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use weir_policy::ids::{SessionId, SystemVersion};
-use weir_policy::reports::Reports;
 use weir_protocol::problem::warning::Warning;
 use weir_protocol::status::NetworkStatus;
 use weir_protocol::stream::frame::{
@@ -76,14 +75,14 @@ impl Summary {
         self.nonzeros = solve.solver().nonzeros();
         self.unknowns = solve.solver().order();
         self.network = solve.solver().network().map(Into::into);
-        self.count_agents(solve.reports());
+        self.count_agents(solve);
     }
 
-    pub(crate) fn count_agents(&mut self, reports: &Reports) {
-        let members = &reports.members;
+    pub(crate) fn count_agents(&mut self, solve: &Solve) {
+        let members = &solve.reports().members;
         self.active_agents = members.active() - members.silent();
         self.silent_agents = members.silent();
-        self.doubtful_inputs = reports.doubtful_count();
+        self.doubtful_inputs = solve.doubtful_inputs();
         self.departed_agents = members.departed();
     }
 

@@ -144,10 +144,17 @@ impl Network {
 
         let is_factor = !input.entries.is_empty() || !input.edges.is_empty();
         let value = input.value.or(earlier).unwrap_or(if is_factor { 1.0 } else { 0.0 });
-        let terms = terms.into_iter().collect();
-        let declared =
-            Declared { value, is_binary: input.binary, min_reporters: input.min_reporters, terms };
+        let declared = Declared {
+            value,
+            is_binary: input.binary,
+            expected: input.expected,
+            min_reporters: input.min_reporters,
+            terms: terms.into_iter().collect(),
+        };
         declared.check(&input.name, value)?;
+        if let Some(expected) = input.expected {
+            declared.check(&input.name, expected)?;
+        }
         Ok(declared)
     }
 

@@ -7,7 +7,7 @@
 mod changes;
 mod system;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 use std::sync::Arc;
 
@@ -31,6 +31,7 @@ pub(crate) enum Place {
 pub(crate) struct Declared {
     pub value: f64,
     pub is_binary: bool,
+    pub expected: Option<f64>,
     pub min_reporters: Option<u16>,
     /// Distinct places in ascending order, each with its coefficient. That of an edge is 1.
     pub terms: Arc<[(Place, f64)]>,
@@ -47,6 +48,10 @@ impl Declared {
             found: format!("{} for `{name}`", error.found),
             ..error
         })
+    }
+
+    fn is_unexpected(&self) -> bool {
+        self.expected.is_some_and(|expected| expected != self.value)
     }
 
     fn memory_bytes(&self) -> usize {
@@ -88,6 +93,8 @@ pub(crate) struct Inputs {
     declared: BTreeMap<Arc<str>, Declared>,
     /// Each has at least one part.
     dependents: BTreeMap<Place, Dependent>,
+    /// The inputs that differ from their expected values.
+    unexpected: BTreeSet<Arc<str>>,
     bytes: usize,
 }
 
@@ -119,6 +126,12 @@ impl Inputs {
 
     pub(super) fn commit(&mut self, changes: InputChanges) {
         for (name, new) in changes.declared {
+            if new.as_ref().is_some_and(Declared::is_unexpected) {
+                self.unexpected.insert(Arc::clone(&name));
+            } else {
+                self.unexpected.remove(&name);
+            }
+
             let bytes = |declared: &Declared| name.len() + declared.memory_bytes();
             self.bytes += new.as_ref().map_or(0, bytes);
             let old = match new {
@@ -180,6 +193,12 @@ impl Network {
     /// Iterates over the inputs that have [`min_reporters`](crate::Input::min_reporters).
     pub fn input_quorums(&self) -> impl Iterator<Item = (&str, u16)> {
         self.inputs.iter().filter_map(|(name, declared)| Some((name, declared.min_reporters?)))
+    }
+
+    /// Returns the inputs that differ from their [`expected`](crate::Input::expected) values. While
+    /// there are any, the system may not describe what it models. O(1).
+    pub fn unexpected_inputs(&self) -> &BTreeSet<Arc<str>> {
+        &self.inputs.unexpected
     }
 
     /// Returns whether the system has any inputs.

@@ -109,6 +109,7 @@ impl Network {
         let define = |(name, declared): (&str, &Declared)| {
             let mut input = Input::new(name).with_value(declared.value);
             input.binary = declared.is_binary;
+            input.expected = declared.expected;
             input.min_reporters = declared.min_reporters;
             for (place, coefficient) in declared.terms.iter() {
                 match *place {

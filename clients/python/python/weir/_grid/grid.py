@@ -386,7 +386,7 @@ class Grid(DeviceMethods, Live):
     def _warn_of_doubts(self) -> None:
         """Warn on behalf of a result that has no ``doubtful_inputs``."""
         if count := self._network.doubtful_inputs():
-            warn(f"the result depends on inputs that are stale or lack a quorum ({count:,}); see Grid.inputs")
+            warn(f"the result depends on inputs whose state is not good ({count:,}); see Grid.inputs")
 
     def _snapshot(self) -> tuple[Topology, Flows]:
         with self._backend.lock:

@@ -38,8 +38,8 @@ class Model:
         On a server, the name of one more input. See `shared_model`.
     quorums : dict
         The ``min_reporters`` that other clients have given to inputs.
-    needs_revision : bool
-        On a server, whether a reading can also require a change of the `table`. See `shared_model`.
+    expected : dict
+        On a server, the values of those inputs on which the `table` depends too. See `shared_model`.
     """
 
     table: Table
@@ -47,7 +47,7 @@ class Model:
     values: dict[str, float] = field(default_factory=dict)
     guard: str | None = None
     quorums: dict[str, int] = field(default_factory=dict)
-    needs_revision: bool = False
+    expected: dict[str, float] = field(default_factory=dict)
 
     @classmethod
     def parse(cls, definition: Document, b: Vector) -> Model:
@@ -60,6 +60,7 @@ class Model:
             {name: item["value"] for name, item in inputs.items()},
             guard,
             {name: item["min_reporters"] for name, item in inputs.items() if item.get("min_reporters")},
+            {name: item["expected"] for name, item in inputs.items() if "expected" in item},
         )
 
     def open(self, network: Callable[..., T], **options: object) -> T:
@@ -71,8 +72,15 @@ class Model:
 
     def _declaration(self, name: str) -> Document:
         """Return the definition of an input without its value. One with edges is a switch."""
-        terms = self.terms[name]
-        return {"name": name, **terms} | ({"binary": True} if "edges" in terms else {})
+        declaration: Document = {"name": name, **self.terms[name]}
+        if "edges" in declaration:
+            declaration["binary"] = True
+        if name in self.expected:
+            declaration["expected"] = self.expected[name]
+        return declaration
+
+    def _has_definition(self, name: str, other: Model) -> bool:
+        return self.terms.get(name) == other.terms[name] and self.expected.get(name) == other.expected.get(name)
 
     @cached_property
     def _users(self) -> dict[tuple[str, str], list[str]]:
@@ -134,7 +142,7 @@ class Model:
             update["set_costs"] = increments | {"values": new.table.b[rows].tolist()}
 
         displaced = set(self._displaced_by(update))
-        defined = [name for name, terms in new.terms.items() if name in displaced or terms != self.terms.get(name)]
+        defined = [name for name in new.terms if name in displaced or not self._has_definition(name, new)]
         inputs = {
             "remove_inputs": [name for name in self.terms if name not in new.terms],
             "add_inputs": [self._definition(name, new) for name in defined],

@@ -54,7 +54,7 @@ class RemoteGrid(Grid, RemoteLive):
             return follow(self._topology, actual, model_without_inputs)  # It was created before grids had inputs.
         if actual.guard != (self._model.guard or shared_model(self._topology).guard):
             raise _foreign_error()
-        if self._model.needs_revision:
+        if self._model.expected:
             return self._revise(actual)
         return follow(self._topology, actual, shared_model)
 
@@ -74,7 +74,7 @@ class RemoteGrid(Grid, RemoteLive):
 
     def _catch_up(self) -> None:
         """Revise the server's model if it needs that, unless another grid has taken over."""
-        if self._model.needs_revision and self._has_guard_of(self._model):
+        if self._model.expected and self._has_guard_of(self._model):
             self._current()
 
     def _send(self, update: Document, old: Model, new: Model) -> bool:
@@ -93,7 +93,7 @@ class RemoteGrid(Grid, RemoteLive):
             if self._model.guard is None:
                 self._change([], {})
             readings = as_readings(self._topology.state.devices, actions)
-            if readings and self._model.needs_revision:
+            if readings and self._model.expected:
                 before = self._topology
                 self._send({"inputs": readings} | timestamp, self._model, self._model)
                 self._catch_up()

@@ -20,7 +20,8 @@ def shared_model(topology: Topology) -> Model:
 
     It has every bus that closing the switches would supply, so setting an input never changes its nodes or edges.
     What open switches cut off is an island. While injections depend on other devices, as after a distributed outage,
-    no model is right for all values. It keeps its inputs, with their times and agents, and `needs_revision`.
+    no model is right for all values. The inputs that matter are then `expected` to keep their values. Once one
+    changes, the server marks all results as doubtful, until this process sends a new model.
 
     The rest of the state exists only in this process. The *guard* is an input without effect that is named after a
     hash of that state, by which a client sees whether another one has changed it.
@@ -29,11 +30,25 @@ def shared_model(topology: Topology) -> Model:
     closed = _closed_topology(topology)
     if closed is None:
         without_powers = readings.with_readings(state, dict.fromkeys(state.devices.inputs.injections, 1.0))
-        return replace(model_with_inputs(topology), guard=_guard(without_powers), needs_revision=True)
+        model = model_with_inputs(topology)
+        expected = {name: model.values[name] for name in (*_shared_injections(state), *state.devices.inputs.switches)}
+        return replace(model, guard=_guard(without_powers), expected=expected)
 
     values = readings.read(state)
     without_readings = readings.with_readings(state, dict.fromkeys(values, 1.0))
     return replace(model_with_inputs(closed), values=values, guard=_guard(without_readings))
+
+
+def _shared_injections(state: State) -> list[str]:
+    """Return the inputs of the injections on whose power the shares of an outage may depend."""
+    injections = state.devices.inputs.injections
+    if state.references.any() or any(redispatch.separates_slacks() for redispatch in state.redispatches):
+        return list(injections)
+
+    is_lost = np.zeros(len(state.p), bool)
+    for before, after, _ in state.redispatches:
+        is_lost |= before.is_running != after.is_running
+    return [name for name, row in injections.items() if is_lost[row]]
 
 
 def _closed_topology(topology: Topology) -> Topology | None:

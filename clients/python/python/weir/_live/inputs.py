@@ -13,7 +13,7 @@ from weir._live.names import EdgesLike, Id, as_edge_ids, as_id, as_ids, as_list,
 from weir._live.outputs import Document
 from weir._solve import as_finite_float
 
-InputState = Literal["good", "stale", "no_quorum"]
+InputState = Literal["good", "stale", "no_quorum", "unexpected"]
 TimeLike: TypeAlias = datetime | float
 """A time with a time zone, or seconds since the Unix epoch."""
 
@@ -46,6 +46,8 @@ class Input:
         The edges whose weights the value multiplies.
     binary : bool
         Whether every value but 0 and 1 is rejected, as for a breaker.
+    expected : float or None
+        The value for which the rest of the system was computed. At any other, a server counts the input as doubtful.
     min_reporters : int or None
         How many active agents must report the input before a server changes it. It overrides that of the system.
     """
@@ -57,6 +59,7 @@ class Input:
     entries: Mapping[Any, float] = field(default_factory=dict)
     edges: EdgesLike = field(default_factory=list)
     binary: bool = False
+    expected: float | None = None
     min_reporters: int | None = None
 
 
@@ -90,8 +93,9 @@ class InputValue:
         Its current value.
     time : datetime.datetime or None
         When the value was measured or, if that is unknown, when it was set. None for the value of its definition.
-    state : {"good", "stale", "no_quorum"}
+    state : {"good", "stale", "no_quorum", "unexpected"}
         ``"stale"`` if its agents are silent, and ``"no_quorum"`` if too few report it. It then keeps its value.
+        ``"unexpected"`` if it differs from its `Input.expected` value on a server.
     reporters : tuple of Reporter
         The agents that have a value for it.
     """
@@ -137,6 +141,8 @@ def _input_document(item: Input) -> Document:
         raise InvalidOption(f"binary: expected True or False, found {item.binary!r}", "invalid_request")
     if item.binary:
         document["binary"] = True
+    if item.expected is not None:
+        (document["expected"],) = per_item(item.expected, 1, f"expected value of `{name}`")
     if item.min_reporters is not None:
         document["min_reporters"] = as_quorum(item.min_reporters)
 

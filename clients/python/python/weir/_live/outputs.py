@@ -179,7 +179,7 @@ class OutputValues(Mapping[str, OutputValue]):
     version : int
         The version of the system.
     doubtful_inputs : int
-        The number of inputs that are stale or lack a quorum.
+        The number of inputs whose state is not good.
     """
 
     def __init__(
@@ -302,7 +302,7 @@ class Sensitivities:
     device_names : dict of str to str
         In a grid, the ``name`` of each bus and branch that has one. It also serves as a key if it is unique.
     doubtful_inputs : int
-        The number of inputs that are stale or lack a quorum.
+        The number of inputs whose state is not good.
     """
 
     output: OutputValue

@@ -43,7 +43,7 @@ class State:
     labels : tuple of str or None
         The label of each entry of `x`, if the system has labels.
     doubtful_inputs : int
-        The number of inputs that are stale or lack a quorum.
+        The number of inputs whose state is not good.
     """
 
     x: Array

@@ -485,7 +485,7 @@ class Live(NetworkMethods):
 
     @property
     def doubtful_inputs(self) -> int:
-        """The number of :attr:`inputs` behind :attr:`x` that are stale or lack a quorum. Only a server has any."""
+        """The number of :attr:`inputs` behind :attr:`x` whose state is not good. Only a server has any."""
         return self._backend.read().doubtful_inputs
 
     def solve(self, B: MatrixLike, transposed: bool = False, *, x0: DenseLike | None = None) -> Array:

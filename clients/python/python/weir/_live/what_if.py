@@ -369,7 +369,7 @@ class WhatIfResults:
     with_islands, failed : int
         The numbers of cases that create islands, or failed.
     doubtful_inputs : int
-        The number of inputs that are stale or lack a quorum.
+        The number of inputs whose state is not good.
     """
 
     def __init__(self, raw: RawResults, *, is_counted: bool) -> None:

@@ -45,7 +45,7 @@ struct SessionState {
     /// system than its publishers intended. It remains until the system is replaced.
     #[serde(skip_serializing_if = "is_default")]
     missed_feed_updates: bool,
-    /// Number of inputs that are stale or lack a quorum. Present if there are any.
+    /// Number of inputs whose state is not good. Present if there are any.
     #[serde(skip_serializing_if = "is_default")]
     doubtful_inputs: usize,
 }

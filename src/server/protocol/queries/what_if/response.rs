@@ -45,7 +45,7 @@ pub struct Started {
     pub base_violations: usize,
     /// The number of outputs with limits that have no value without any case, because of an island.
     pub base_undetermined: usize,
-    /// Number of inputs that are stale or lack a quorum. Present if there are any.
+    /// Number of inputs whose state is not good. Present if there are any.
     #[serde(skip_serializing_if = "is_default")]
     pub doubtful_inputs: usize,
 }

@@ -125,7 +125,7 @@ impl Screening {
         self.line_bytes
     }
 
-    /// Sets the number of the session's inputs that are stale or lack a quorum.
+    /// Sets the number of the session's inputs whose state is not good.
     #[must_use]
     pub fn with_doubtful_inputs(mut self, count: usize) -> Self {
         self.started.doubtful_inputs = count;

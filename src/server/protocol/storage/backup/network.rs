@@ -33,6 +33,8 @@ struct BackupInput {
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     binary: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
+    expected: Option<f64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
     min_reporters: Option<u16>,
 }
 
@@ -148,7 +150,7 @@ impl BackupOutput {
 
 impl BackupInput {
     fn new(input: Input) -> Self {
-        let Input { name, value, b, entries, edges, binary, min_reporters } = input;
+        let Input { name, value, b, entries, edges, binary, expected, min_reporters } = input;
         let entries =
             entries.into_iter().map(|(row, col, value)| (to_index(row), to_index(col), value));
         Self {
@@ -158,12 +160,13 @@ impl BackupInput {
             entries: entries.collect(),
             edges: edges.into_iter().map(to_index).collect(),
             binary,
+            expected,
             min_reporters,
         }
     }
 
     fn decode(self) -> Input {
-        let Self { name, value, b, entries, edges, binary, min_reporters } = self;
+        let Self { name, value, b, entries, edges, binary, expected, min_reporters } = self;
         let entries = entries.into_iter().map(|(row, col, value)| (to_id(row), to_id(col), value));
         Input {
             name,
@@ -172,6 +175,7 @@ impl BackupInput {
             entries: entries.collect(),
             edges: edges.into_iter().map(to_id).collect(),
             binary,
+            expected,
             min_reporters,
         }
     }

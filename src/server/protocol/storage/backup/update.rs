@@ -207,7 +207,7 @@ fn add_input_edits(request: &mut Request, InputEdits { remove, add, set, time }:
 }
 
 fn input_definition(
-    Input { name, value, b, entries, edges, binary, min_reporters }: &Input,
+    Input { name, value, b, entries, edges, binary, expected, min_reporters }: &Input,
 ) -> Value {
     let b =
         Value::from_iter(b.iter().map(|(row, coefficient)| (row.to_string(), json!(coefficient))));
@@ -217,7 +217,7 @@ fn input_definition(
     let matrix = definition.remove("matrix");
     json!({
         "name": name, "value": value, "b": b, "matrix": matrix, "edges": edges,
-        "binary": binary, "min_reporters": min_reporters,
+        "binary": binary, "expected": expected, "min_reporters": min_reporters,
     })
 }
 

@@ -21,6 +21,8 @@ pub(super) struct StoredInput<'a> {
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     binary: bool,
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    expected: Option<f64>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     min_reporters: Option<u16>,
 }
 
@@ -39,7 +41,7 @@ pub(super) struct StoredInputEdits<'a> {
 
 impl<'a> StoredInput<'a> {
     pub(super) fn new(input: &'a Input) -> Self {
-        let Input { name, value, b, entries, edges, binary, min_reporters } = input;
+        let Input { name, value, b, entries, edges, binary, expected, min_reporters } = input;
         let entries = entries
             .iter()
             .map(|(row, col, coefficient)| (StoredId::new(row), StoredId::new(col), *coefficient));
@@ -50,12 +52,13 @@ impl<'a> StoredInput<'a> {
             entries: entries.collect(),
             edges: edges.iter().map(StoredId::new).collect(),
             binary: *binary,
+            expected: *expected,
             min_reporters: *min_reporters,
         }
     }
 
     pub(super) fn decode(self) -> Input {
-        let Self { name, value, b, entries, edges, binary, min_reporters } = self;
+        let Self { name, value, b, entries, edges, binary, expected, min_reporters } = self;
         let entries = entries.into_iter();
         let entries =
             entries.map(|(row, col, coefficient)| (row.decode(), col.decode(), coefficient));
@@ -66,6 +69,7 @@ impl<'a> StoredInput<'a> {
             entries: entries.collect(),
             edges: edges.into_iter().map(StoredId::decode).collect(),
             binary,
+            expected,
             min_reporters,
         }
     }

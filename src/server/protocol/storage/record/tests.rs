@@ -153,7 +153,7 @@ fn votes_and_silences_round_trip() {
         let (_, votes) = reports.merge(report, VotingRules::default());
         reports.record(report, votes, SystemVersion(0));
     }
-    assert_eq!((reports.doubtful_count(), reports.members.silent()), (1, 2));
+    assert_eq!((reports.doubtful_count(None), reports.members.silent()), (1, 2));
 
     let updates = Vec::from_iter(log.into_iter().map(|report| UpdateRecord {
         report: Some(Box::new(report)),

@@ -97,7 +97,7 @@ pub struct LiveStatus {
     /// system than its publishers intended. It remains until the system is replaced.
     #[serde(default, skip_serializing_if = "is_default")]
     pub missed_feed_updates: bool,
-    /// Number of inputs that are stale or lack a quorum. Present if there are any.
+    /// Number of inputs whose state is not good. Present if there are any.
     #[serde(default, skip_serializing_if = "is_default")]
     pub doubtful_inputs: usize,
     /// Present if `residual_norm` and `relative_residual` are upper bounds instead of measurements.

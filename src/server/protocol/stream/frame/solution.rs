@@ -28,7 +28,7 @@ pub struct Solution {
     /// system than its publishers intended. It remains until the system is replaced.
     #[serde(default, skip_serializing_if = "is_default")]
     pub missed_feed_updates: bool,
-    /// Number of inputs that are stale or lack a quorum. Present if there are any.
+    /// Number of inputs whose state is not good. Present if there are any.
     #[serde(default, skip_serializing_if = "is_default")]
     pub doubtful_inputs: usize,
     /// Number of unknowns of the system.

@@ -240,3 +240,31 @@ fn higher_quorum_in_a_new_definition_holds_at_once() {
 
     assert_eq!(session.inputs("?names=load")[0]["state"], "no_quorum");
 }
+
+#[test]
+fn input_is_doubtful_while_it_differs_from_its_expected_value() {
+    let server = TestServer::start();
+    let mut system = plant(json!({}));
+    system["inputs"][0]["expected"] = json!(0);
+    let session = Session::open(server.address, &system);
+    let doubtful_inputs = || session.get("/solution")["doubtful_inputs"].clone();
+    assert_eq!(doubtful_inputs(), Value::Null);
+
+    session.apply("/inputs", json!({"load": 5, "solar": 1}));
+    assert_eq!(
+        (session.reading("load"), doubtful_inputs()),
+        (json!([5.0, "unexpected"]), json!(1))
+    );
+    session.assert_solution(&[6.0, 2.0]);
+
+    // Two agents that contradict each other are a second reason to doubt the same input.
+    for (agent, value) in [("north", 4), ("south", 900)] {
+        session.apply("/costs", input_report(agent, json!({"load": value})));
+    }
+    assert_eq!(doubtful_inputs(), 1);
+
+    session.apply("/costs", input_report("south", json!({"load": 4})));
+    session
+        .apply("/costs", json!({"add_inputs": [{"name": "load", "b": {"0": 1}, "expected": 4}]}));
+    assert_eq!((session.reading("load"), doubtful_inputs()), (json!([4.0, "good"]), Value::Null));
+}
