@@ -352,3 +352,17 @@ fn dead_agents_of_a_session_from_an_earlier_format_are_no_part_of_its_fleet() {
     session.run(&["e"], 900.0, 60);
     assert_eq!(session.state(), (400.0, 1));
 }
+
+#[test]
+fn late_report_in_the_log_of_an_earlier_version_admits_no_older_value() {
+    let mut session = Session::new(CostAggregation::Median, None);
+    let timed = |sent_at, costs| CostReport { sent_at: Some(sent_at), ..report("north", costs) };
+    // A replay merges and records each report, without checking it.
+    for logged in [timed(3_000, vec![(0, 3.0)]), timed(1_000, vec![(1, 1.0)])] {
+        let (_, votes) = session.reports.merge(&logged, session.rules);
+        session.reports.record(&logged, votes, SystemVersion(0));
+    }
+
+    let delayed = session.apply(timed(2_000, vec![(0, 2.0)]));
+    assert!(matches!(delayed, Err(ReportError::Outdated { .. })), "{delayed:?}");
+}

@@ -25,8 +25,8 @@ impl Reports {
         is_same.then_some(latest.version)
     }
 
-    /// Removes those values from `report` for which its agent has sent newer ones, and notes whether it is
-    /// late. `now` is by the node's clock.
+    /// Removes those values from `report` for which its agent has sent newer ones, and notes whether it
+    /// corrects a clock. `now` is by the node's clock.
     ///
     /// # Errors
     /// [`ReportError::Outdated`] if none is left, or if a late report would withdraw newer values.
@@ -35,13 +35,15 @@ impl Reports {
         report: &mut CostReport,
         now: i64,
     ) -> Result<(), ReportError> {
-        report.is_late = false;
+        report.corrects_clock = false;
         let Some((latest, sent_at)) = self.latest.get(&report.agent).zip(report.sent_at) else {
             return Ok(());
         };
-        report.is_late = is_late(sent_at, latest.sent_at, now);
+        let arrives_late = is_late(sent_at, latest.sent_at, now);
+        report.corrects_clock = sent_at < latest.sent_at && !arrives_late;
+
         // Two signed reports with the same timestamp could be replayed to overwrite each other.
-        let loses_ties = report.is_late || report.signature.is_some();
+        let loses_ties = arrives_late || report.signature.is_some();
         let precedes = |mark: i64| is_late(sent_at, mark, now) || (loses_ties && sent_at == mark);
         if !precedes(latest.sent_at) {
             return Ok(());
@@ -52,7 +54,7 @@ impl Reports {
         if !report.withdraws && !precedes(latest.floor) {
             report.retain_values(|id| !mark_of(id).is_some_and(precedes));
             if report.has_values() {
-                report.time_to_live = report.time_to_live.filter(|_| !report.is_late);
+                report.time_to_live = report.time_to_live.filter(|_| !arrives_late);
                 return Ok(());
             }
         }
@@ -60,8 +62,11 @@ impl Reports {
     }
 
     pub(super) fn record_latest(&mut self, report: &CostReport, version: SystemVersion) {
-        let Some(sent_at) = report.sent_at.filter(|_| !report.is_late) else { return };
+        let Some(sent_at) = report.sent_at else { return };
         let previous = self.latest.get(&report.agent);
+        if previous.is_some_and(|latest| sent_at < latest.sent_at) && !report.corrects_clock {
+            return;
+        }
 
         // A floor above a report that is not late is from a clock that has been set back.
         let floor = previous.map_or(StoredValue::NEVER, |latest| latest.floor.min(sent_at));

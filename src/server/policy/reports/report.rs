@@ -55,9 +55,10 @@ pub struct CostReport {
     /// Time at which the session applied the report, in microseconds since the Unix epoch. The
     /// session sets it.
     pub received_at: i64,
-    /// Whether the agent has already sent a later report. The session sets this too.
+    /// Whether the report is the agent's newest although an earlier one has a later timestamp, from a
+    /// clock that was fast. The session sets this too.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub is_late: bool,
+    pub corrects_clock: bool,
     /// The result of authenticating the report. The session's owner always overwrites it, so a
     /// relaying node cannot forge it.
     pub author: Author,

@@ -15,7 +15,7 @@ pub(super) struct StoredReport<'a> {
     author: StoredAuthor,
     received_at: i64,
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    is_late: bool,
+    corrects_clock: bool,
     confidence: f64,
     withdraws: bool,
     costs: IndexedValues,
@@ -94,7 +94,7 @@ impl<'a> StoredReport<'a> {
             network_latency,
             signature,
             received_at,
-            is_late,
+            corrects_clock,
             author,
         } = report;
         Self {
@@ -102,7 +102,7 @@ impl<'a> StoredReport<'a> {
             action: StoredAction::new(action),
             author: StoredAuthor::new(author),
             received_at,
-            is_late,
+            corrects_clock,
             confidence,
             withdraws,
             costs: costs.iter().copied().collect(),
@@ -130,7 +130,7 @@ impl<'a> StoredReport<'a> {
             network_latency: self.network_latency,
             signature: self.signature,
             received_at: self.received_at,
-            is_late: self.is_late,
+            corrects_clock: self.corrects_clock,
             author: self.author.decode(),
         })
     }

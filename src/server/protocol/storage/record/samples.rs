@@ -248,7 +248,7 @@ fn agent_reports() -> Vec<CostReport> {
         network_latency: Some(1.25),
         signature: Some([130; 64].into()),
         received_at: 1_700_000_000_000_003,
-        is_late: false,
+        corrects_clock: false,
         author: Author::Agent(PublicKey([9; 32])),
     };
     let others = [

@@ -197,7 +197,7 @@ impl From<OldReport> for CostReport {
             network_latency: old.network_latency,
             signature: old.signature,
             received_at: old.received_at,
-            is_late: false,
+            corrects_clock: false,
             author: old.author.into(),
         }
     }
@@ -219,7 +219,7 @@ impl From<ReportOfFormat12> for CostReport {
             signature: old.signature,
             // This is not stored. It decides nothing, because no agent of format 12 has a time to live.
             received_at: old.sent_at.unwrap_or_default(),
-            is_late: false,
+            corrects_clock: false,
             author: old.author.into(),
         }
     }
