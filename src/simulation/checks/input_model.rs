@@ -72,7 +72,7 @@ impl DeclaredInput {
             InputKind::Load(terms) => terms
                 .into_iter()
                 .fold(input, |input, (bus, factor)| input.with_b(table.label(bus), factor)),
-            InputKind::Breaker(edge) => input.with_edge(table.output_name(edge)),
+            InputKind::Breaker(edge) => input.with_edge(table.output_name(edge)).binary(),
         }
     }
 
@@ -180,12 +180,13 @@ impl InputModel {
         !self.honest_values.is_empty()
     }
 
-    /// Returns the median of the newest values of an input. One that bridges set has only one.
+    /// Returns the median of the newest values of an input. One that bridges set has only one, and the
+    /// number of agents is odd.
     pub(crate) fn expected(&self, input: &DeclaredInput) -> f64 {
         let Some(newest) = self.newest.get(input.name) else { return input.initial_value() };
         let mut values = Vec::from_iter(newest.values().map(|reading| reading.value));
         values.sort_by(f64::total_cmp);
-        values[(values.len() - 1) / 2].midpoint(values[values.len() / 2])
+        values[values.len() / 2]
     }
 
     /// Returns the lowest and the highest value to which a minority of agents may move an input.

@@ -28,7 +28,8 @@ const ROUNDS_PER_TIME_TO_LIVE: u32 = 4;
 pub struct InputsPlan {
     /// Number of agents that report values close to the true ones.
     pub honest: u8,
-    /// Number of agents that collude on false values. They must be fewer than the honest ones.
+    /// Number of agents that collude on false values. They must be fewer than the honest ones, and the
+    /// total must be odd.
     #[serde(default, skip_serializing_if = "is_default")]
     pub byzantine: u8,
     /// Number of redundant bridges, which all send the same readings as updates.
@@ -60,6 +61,8 @@ impl InputsPlan {
             Some("more `honest` than `byzantine` agents")
         } else if self.agents() > MAX_SENDERS || self.bridges > MAX_SENDERS {
             Some("at most 32 agents and 32 `bridges`")
+        } else if self.agents().is_multiple_of(2) {
+            Some("an odd number of agents, so that the vote on a breaker has no tie")
         } else if !ROUNDS.contains(&self.rounds) {
             Some("4 to 10,000 `rounds`")
         } else if !EVERY.contains(&self.every.0) {

@@ -19,8 +19,6 @@ const MIN_SILENCE: Duration = Duration::from_secs(10);
 /// The factor by which a silence or an expiry may seem early or late. The session ignores short outages,
 /// checks periodically, and starts to count again at a takeover that follows a fault.
 const TIMING_MARGIN: u32 = 2;
-/// Allowance for the rounding of the mean of two values.
-const ROUNDING: f64 = 1e-12;
 
 /// How many of the agents vote.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -82,8 +80,7 @@ impl InputSession<'_> {
             let name = input.name;
             let found = values[name];
             let expected = self.model.expected(input);
-            let is_equal = (found - expected).abs() <= ROUNDING;
-            (!is_equal).then(|| {
+            (found != expected).then(|| {
                 format!("`{name}` is {found:.4}, but its newest values give {expected:.4}")
             })
         });

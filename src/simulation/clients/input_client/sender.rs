@@ -31,7 +31,8 @@ const MAX_DELAY: u8 = 3;
 pub(super) struct Measurement {
     time: i64,
     true_values: InputValues,
-    /// The values on which the Byzantine agents collude. They are outside the range of the true ones.
+    /// The values on which the Byzantine agents collude. A load is outside the range of the true ones,
+    /// and a breaker has the opposite state.
     false_values: InputValues,
     reaches_bridges: bool,
 }
@@ -41,12 +42,15 @@ impl Measurement {
         let mut true_values = InputValues::new();
         let mut false_values = InputValues::new();
         for input in &INPUTS {
-            let lie = rng.random_range(2.0..20.0);
             let (true_value, false_value) = match input.kind {
                 InputKind::Load(_) => {
-                    (rng.random_range(-1.0..1.0), if rng.random() { lie } else { -lie })
+                    let outlier = rng.random_range(2.0..20.0);
+                    (rng.random_range(-1.0..1.0), if rng.random() { outlier } else { -outlier })
                 }
-                InputKind::Breaker(_) => (f64::from(rng.random::<bool>()), lie),
+                InputKind::Breaker(_) => {
+                    let is_closed: bool = rng.random();
+                    (f64::from(is_closed), f64::from(!is_closed))
+                }
             };
             true_values.insert(input.name, true_value);
             false_values.insert(input.name, false_value);
