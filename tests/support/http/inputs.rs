@@ -68,7 +68,8 @@ pub(crate) fn open_with_history(server: SocketAddr) -> (Session, Vec<Value>) {
     let session = Session::open(server, &system);
 
     let diagonal = json!({"rows": [0], "cols": [0], "values": [1]});
-    let added = json!([{"name": "gain", "matrix": diagonal, "expected": 1}, {"name": "unused"}, {"name": "wind"}]);
+    let added = json!([{"name": "gain", "matrix": diagonal, "expected": 1}, {"name": "unused"}, {"name": "wind"},
+ {"name": "breaker", "binary": true}]);
     session.apply("/costs", json!({"add_inputs": added}));
     session.apply("/costs", json!({"remove_inputs": ["unused"]}));
     session.apply("/inputs?timestamp=2000", json!({"load": 5}));
@@ -81,6 +82,7 @@ pub(crate) fn open_with_history(server: SocketAddr) -> (Session, Vec<Value>) {
     let readings =
         inputs.iter().map(|input| json!([input["name"], input["value"], input["state"]]));
     let expected = json!([
+        ["breaker", 0.0, "good"],
         ["gain", 2.0, "unexpected"],
         ["load", 5.0, "good"],
         ["solar", 0.0, "no_quorum"],
@@ -95,6 +97,8 @@ pub(crate) fn open_with_history(server: SocketAddr) -> (Session, Vec<Value>) {
 pub(crate) fn assert_history(session: &Session, inputs: &[Value]) {
     assert_eq!(session.inputs(""), inputs);
     session.assert_solution(&[2.0, 0.0]);
+
+    assert_eq!(session.post("/inputs", &json!({"breaker": 2}))["status"], 422);
 
     let late = session.apply("/inputs?timestamp=1000", json!({"load": 9, "gain": 5}));
     assert_eq!(late["superseded"], 1);

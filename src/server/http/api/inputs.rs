@@ -127,7 +127,11 @@ async fn read_inputs(
     selection: InputSelection,
 ) -> Result<HttpResponse, HttpProblem> {
     let session = access.authorize_session(name).await?;
-    let slot = download_slot(access).await?;
+    // The length of the URL limits a list of names. Other responses grow with the system.
+    let slot = match selection.names {
+        Some(_) => None,
+        None => Some(download_slot(access).await?),
+    };
     let (system_version, inputs, mut memory) =
         access.node.reserved_inputs(session, selection).await?;
     access.revalidate().await?;

@@ -14,7 +14,7 @@ use weir_solver::advanced::UpdateField;
 
 use crate::agents::TimeToLive;
 use crate::costs::edits::SparseVector;
-use crate::costs::update::{Time, parse_timestamp_micros, target_session};
+use crate::costs::update::{Time, check_input_time, parse_timestamp_micros, target_session};
 use crate::costs::{CostUpdate, Propagation, Receipt, Target};
 use crate::json::{FieldError, FieldErrors};
 use crate::network::inputs::NamedValues;
@@ -117,6 +117,10 @@ impl ReportBody {
             inputs: self.inputs.unwrap_or_default().0,
             ..CostReport::default()
         };
+
+        if !report.inputs.is_empty() {
+            check_input_time(report.sent_at, findings);
+        }
 
         if let Some(text) = self.signature {
             report.signature = text.parse().ok().map(|signature: Signature| signature.0.into());

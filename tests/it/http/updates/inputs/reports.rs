@@ -268,3 +268,11 @@ fn input_is_doubtful_while_it_differs_from_its_expected_value() {
         .apply("/costs", json!({"add_inputs": [{"name": "load", "b": {"0": 1}, "expected": 4}]}));
     assert_eq!((session.reading("load"), doubtful_inputs()), (json!([4.0, "good"]), Value::Null));
 }
+
+#[test]
+fn report_of_an_input_with_a_timestamp_in_seconds_is_rejected() {
+    let server = TestServer::start();
+    let session = Session::open(server.address, &plant(json!({})));
+    let report = with_field(input_report("north", json!({"load": 1})), "timestamp", 1_750_000_000);
+    assert_eq!(session.post("/costs", &report)["errors"][0]["pointer"], "/timestamp");
+}
