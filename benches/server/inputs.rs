@@ -47,10 +47,13 @@ pub(crate) fn run(lines: u32) {
         print_comparison(&title, &interleave(RUNS, contenders.into()));
     }
 
-    let forms = [("edit of b", "/costs", Target::Index), ("input", "/inputs", Target::Input)];
-    let contenders = forms.map(|(name, path, target)| {
+    let forms: [(_, _, fn(usize) -> Value); 3] = [
+        ("edit of b", "/costs", edit_of_b),
+        ("input", "/inputs", input_value),
+        ("input with a timestamp", "/costs", timed_input_value),
+    ];
+    let contenders = forms.map(|(name, path, line)| {
         let mut bench = Bench::open(&server);
-        let line = move |number: usize| assignment(target, number % ORDER, number);
         Contender::new(name, move || bench.stream(path, lines, line))
     });
     print_comparison("server CPU time per streamed value", &interleave(RUNS, contenders.into()));
@@ -72,11 +75,16 @@ fn report(target: Target, place: usize, value: usize) -> Value {
     report
 }
 
-fn assignment(target: Target, row: usize, value: usize) -> Value {
-    match target {
-        Target::Index => json!({"set_costs": {"indices": [row], "values": [value]}}),
-        Target::Input => json!({input_name(row): value}),
-    }
+fn edit_of_b(number: usize) -> Value {
+    json!({"set_costs": {"indices": [number % ORDER], "values": [number]}})
+}
+
+fn input_value(number: usize) -> Value {
+    json!({input_name(number % ORDER): number})
+}
+
+fn timed_input_value(number: usize) -> Value {
+    json!({"timestamp": number, "inputs": input_value(number)})
 }
 
 impl<'a> Bench<'a> {
