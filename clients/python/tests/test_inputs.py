@@ -74,6 +74,38 @@ def test_older_value_is_skipped_for_its_input_only(backend: Backend) -> None:
     assert system.inputs["fan"].time == earlier
 
 
+def test_redefinition_with_a_value_sets_its_input(backend: Backend) -> None:
+    system = room(backend)
+    system.set_inputs({"heater": 5}, time=NOON)
+    system.add_inputs([weir.Input("heater"), weir.Input("sun", 1)])
+    assert (system.inputs["heater"].time, system.inputs["sun"].time) == (NOON, None)
+
+    system.add_inputs([weir.Input(name, 7) for name in ("heater", "fan", "sun")])
+    assert all(item.time is not None and item.time > NOON for item in system.inputs.values())
+    system.set_inputs({"heater": 9}, time=NOON - timedelta(seconds=1))
+    assert system.inputs["heater"].value == 7
+
+
+def test_server_doubts_an_input_while_it_differs_from_its_expected_value(backend: Backend) -> None:
+    system = backend.live([[1]], [0], inputs=[weir.Input("sun", b={0: 2}, expected=0)])
+    assert (system.inputs["sun"].state, system.doubtful_inputs) == ("good", 0)
+
+    system.set_inputs({"sun": 3})
+    assert_allclose(system.x, [6])
+    quality = ("good", 0) if backend is weir else ("unexpected", 1)
+    assert (system.inputs["sun"].state, system.doubtful_inputs) == quality
+
+    system.add_inputs(weir.Input("sun", b={0: 2}, expected=3))
+    assert (system.inputs["sun"].state, system.doubtful_inputs) == ("good", 0)
+
+
+def test_quorum_is_at_most_the_number_of_agents_that_a_session_can_have(backend: Backend) -> None:
+    system = room(backend)
+    system.add_inputs(weir.Input("sun", min_reporters=4_096))
+    with pytest.raises(weir.errors.InvalidOption, match="4,096"):
+        system.add_inputs(weir.Input("sun", min_reporters=4_097))
+
+
 def test_invalid_use_of_inputs_applies_nothing(backend: Backend) -> None:
     system = room(backend, labels=["wall", "air"])
     for call in (

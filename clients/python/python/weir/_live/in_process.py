@@ -7,7 +7,7 @@ import threading
 import time
 from collections.abc import Callable, Generator
 from datetime import datetime, timezone
-from typing import Any, Generic, TypeVar
+from typing import Generic, TypeVar
 
 import numpy as np
 from scipy import sparse
@@ -111,7 +111,7 @@ class InProcessBackend:
         self._solved_columns: frozenset[tuple[bool, bytes]] = frozenset()
 
         self.size = len(b)
-        self.input_times = InputTimes()
+        self.input_times = InputTimes(definition or {})
         self._updates = 0
         reset_after_fork(self)
 
@@ -125,10 +125,8 @@ class InProcessBackend:
             arguments = A, b, solver.iterate(), self._options, definition
             return InProcessBackend, arguments, (solver.version, self._updates, self.input_times)
 
-    def __setstate__(self, state: tuple[Any, ...]) -> None:
-        version, self._updates = state[:2]
-        if len(state) > 2:  # A pickle can be older than inputs.
-            self.input_times = state[2]
+    def __setstate__(self, state: tuple[int, int, InputTimes]) -> None:
+        version, self._updates, self.input_times = state
         self._open_solver().set_initial_version(version)
 
     def reset(self) -> None:

@@ -17,7 +17,8 @@ InputState = Literal["good", "stale", "no_quorum", "unexpected"]
 TimeLike: TypeAlias = datetime | float
 """A time with a time zone, or seconds since the Unix epoch."""
 
-MAX_REPORTERS = 2**16 - 1
+MAX_REPORTERS = 4_096
+"""The most agents that a session can have."""
 MAX_SECONDS = 1e11
 """As seconds since the Unix epoch, this is the year 5138. As milliseconds, it is 1973."""
 MAX_CLOCK_SKEW = 300
@@ -92,7 +93,7 @@ class InputValue:
     value : float
         Its current value.
     time : datetime.datetime or None
-        When the value was measured or, if that is unknown, when it was set. None for the value of its definition.
+        When the value was measured or, if that is unknown, when it was set. None for that of its first definition.
     state : {"good", "stale", "no_quorum", "unexpected"}
         ``"stale"`` if its agents are silent, and ``"no_quorum"`` if too few report it. It then keeps its value.
         ``"unexpected"`` if it differs from its `Input.expected` value on a server.
@@ -191,7 +192,8 @@ def input_values(values: Mapping[str, float]) -> dict[str, float]:
 
 def as_quorum(count: Any) -> int:
     if isinstance(count, bool) or not hasattr(count, "__index__") or not 1 <= count <= MAX_REPORTERS:
-        raise InvalidOption(f"min_reporters: expected a positive integer, found {count!r}", "invalid_request")
+        detail = f"min_reporters: expected an integer from 1 to {MAX_REPORTERS:,}, found {count!r}"
+        raise InvalidOption(detail, "invalid_request")
     return int(count)
 
 
@@ -218,7 +220,8 @@ class InputTimes:
     superseded = 0
     """The number of values that were skipped."""
 
-    def __init__(self) -> None:
+    def __init__(self, definition: Document) -> None:
+        self._names = {item["name"] for item in definition.get("inputs", ())}
         self._measured: dict[str, float] = {}
         """The latest time that was given with a value."""
         self._times: dict[str, float] = {}
@@ -244,12 +247,17 @@ class InputTimes:
         return update | {"inputs": remaining}
 
     def record(self, update: Document) -> None:
-        """Record an update that was applied."""
+        """Record an update that was applied. A redefinition with a value sets its input, unlike a first definition."""
         for name in update.get("remove_inputs", ()):
+            self._names.discard(name)
             self._measured.pop(name, None)
             self._times.pop(name, None)
 
-        names = update.get("inputs", ())
+        definitions = update.get("add_inputs", ())
+        redefined = [item["name"] for item in definitions if "value" in item and item["name"] in self._names]
+        self._names.update(item["name"] for item in definitions)
+
+        names = [*redefined, *update.get("inputs", ())]
         times = dict.fromkeys(names, update["timestamp"] / 1_000 if "timestamp" in update else clock.time())
         self._times |= times
         if "timestamp" in update:
