@@ -72,12 +72,16 @@ def _is_closed(name: str, value: float) -> bool:
 
 
 def without_inputs(devices: Devices, case: Case) -> Case:
-    """Return a case that changes devices instead of setting their inputs."""
-    if not case._inputs:
+    """Return a case that changes devices instead of setting their inputs, in the order of its calls."""
+    if not any(case._inputs.values()):
         return case
+    actions = list(case._actions)
+    for position, values in reversed(case._inputs.items()):
+        actions[position:position] = as_actions(devices, values)
+
     translated = copy.copy(case)
     translated._inputs = {}
-    translated._actions = [*case._actions, *as_actions(devices, case._inputs)]
+    translated._actions = actions
     return translated
 
 

@@ -75,7 +75,8 @@ class Case(DeviceMethods):
         self._edges: dict[Id, Document] = {}
         self._added: dict[tuple[Id, ...], float] = {}
         self._assigned: dict[tuple[Id, ...], float] = {}
-        self._inputs: dict[str, float] = {}
+        self._inputs: dict[int, dict[str, float]] = {}
+        """The values of inputs, by the number of `_actions` that precede them."""
         self._actions: list[Action] = []
 
     def __repr__(self) -> str:
@@ -84,7 +85,8 @@ class Case(DeviceMethods):
 
     def _count(self) -> int:
         device_changes = sum(len(action.calls) for action in self._actions)
-        return device_changes + len(self._edges) + len(self._added) + len(self._assigned) + len(self._inputs)
+        input_changes = sum(len(values) for values in self._inputs.values())
+        return device_changes + input_changes + len(self._edges) + len(self._added) + len(self._assigned)
 
     def _act(self, action: Action) -> Case:
         if action.time is not None:
@@ -121,7 +123,7 @@ class Case(DeviceMethods):
 
     def set_inputs(self, values: Mapping[str, float]) -> Case:
         """Set the values of inputs, as :meth:`Live.set_inputs` does. This works even if agents report them."""
-        self._inputs |= input_values(values)
+        self._inputs.setdefault(len(self._actions), {}).update(input_values(values))
         return self
 
     def _document(self) -> Document:
@@ -132,8 +134,8 @@ class Case(DeviceMethods):
         document: Document = {} if self.name is None else {"name": self.name}
         if self._edges:
             document["edge_updates"] = list(self._edges.values())
-        if self._inputs:
-            document["inputs"] = dict(self._inputs)
+        if inputs := self._inputs.get(0):
+            document["inputs"] = dict(inputs)
 
         for position, value in self._added.items():
             field, keys = ("delta_costs", ["indices"]) if len(position) == 1 else ("delta_matrix", ["rows", "cols"])
