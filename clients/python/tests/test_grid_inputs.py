@@ -51,6 +51,23 @@ def switched_net(pp: Any, rng: random.Random) -> Any:
     return net
 
 
+def with_feeder(pp: Any, substation: Any, generation: float) -> Any:
+    """Let only the closed breaker supply West, and a line from there a load of 5 MW. `generation` is at West."""
+    substation.switch["closed"] = [False, True]
+    town = pp.create_bus(substation, 110)
+    pp.create_line(substation, 2, town, 10, "149-AL1/24-ST1A 110.0")
+    pp.create_load(substation, town, 5)
+    pp.create_sgen(substation, 2, generation)
+    return substation
+
+
+def with_link(pp: Any, substation: Any) -> Any:
+    """Let only the closed breaker supply West, from which an HVDC link carries 20 MW to East."""
+    substation.switch["closed"] = [False, True]
+    pp.create_dcline(substation, 2, 1, 20, 0, 0, 1, 1)
+    return substation
+
+
 def random_readings(net: Any, rng: random.Random, start: int) -> list[Reading]:
     readings = []
     for time in range(start, start + 40):
@@ -169,6 +186,18 @@ def test_b_and_weights_of_a_grid_include_its_inputs(backend: Backend, substation
     assert_allclose(grid.what_if(cases, report={"outputs": ["Double"]}).to_pandas().value, [20, 30])
 
 
+def test_later_call_of_a_case_overrides_an_earlier_one(backend: Backend, substation: Any) -> None:
+    grid = open_grid(backend, substation)
+    cases = [
+        weir.Case().set_inputs({"East": 10, "Breaker": 1}).set_power("East", 60).open_switch("Breaker"),
+        weir.Case().set_power("East", 10).close_switch("Breaker").set_inputs({"East": 60, "Breaker": 0}),
+        weir.Case().set_inputs({"East": 10}).set_power("East", 20).set_inputs({"East": 60}),
+    ]
+    substation.load.p_mw = 60.0
+    for number, case in enumerate(grid.what_if(cases, report={"outputs": "all"})):
+        assert_flows(case.outputs, substation, number)
+
+
 def test_server_rejects_other_values_of_a_switch(pp: Any, server: weir.server.Server, substation: Any) -> None:
     grid = bridge(server, substation)
     pp.create_switch(substation, 0, 0, "l", name="Added")
@@ -183,7 +212,7 @@ def test_tables_warn_of_doubtful_inputs(server: weir.server.Server, substation: 
     grid = weir.from_pandapower(substation, server=server, min_reporters=2)
     grid.report("meter", inputs={"East": 5})
     for call in grid.worst_loadings, grid.to_pandapower:
-        with pytest.warns(weir.WeirWarning, match="quorum"):
+        with pytest.warns(weir.WeirWarning, match="not good"):
             call()
 
 
@@ -213,6 +242,53 @@ def test_angles_stay_readable_while_a_switch_cuts_off_buses(pp: Any, backend: Ba
     assert grid.error_bound < 1e-6
     with pytest.raises(weir.errors.InvalidSystem):
         grid.entries("bus 14")
+
+
+@pytest.mark.parametrize("is_posted", [False, True])
+def test_balanced_island_behind_a_switch_has_no_flow_and_no_angles(
+    pp: Any, server: weir.server.Server, substation: Any, is_posted: bool
+) -> None:
+    net = with_feeder(pp, substation, generation=5)
+    sender, reader = bridge(server, net), bridge(server, net)
+    if is_posted:
+        post(server, {"Breaker": 0})
+    else:
+        sender.open_switch("Breaker", time=START)
+
+    net.switch["closed"] = False
+    assert_flows(sender.outputs[:], net, "cut off")
+    assert_allclose(np.rad2deg(reader.x), net.res_bus.va_degree, atol=1e-6)
+
+
+def test_reads_do_not_download_a_grid_without_islands(
+    pp: Any, server: weir.server.Server, substation: Any, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    net = with_feeder(pp, substation, generation=5)
+    grid = bridge(server, net)
+    post(server, {"East": 30})
+    net.load.loc[0, "p_mw"] = 30
+
+    monkeypatch.setattr(grid._backend.network, "definition", lambda: pytest.fail("downloaded"))
+    assert_flows(grid.outputs[:], net, "supplied")
+    assert_allclose(np.rad2deg(grid.x), net.res_bus.va_degree, atol=1e-6)
+
+
+def test_cut_off_line_has_no_flow_while_readings_overtake_each_read(
+    pp: Any, server: weir.server.Server, substation: Any, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    grid = bridge(server, with_feeder(pp, substation, generation=0)).open_switch("Breaker")
+    network = grid._backend.network
+    outputs = network.outputs
+
+    def overtaken(ids: Any) -> Any:
+        post(server, {"East": 30})
+        values = outputs(ids)
+        post(server, {"East": 30})
+        return values
+
+    monkeypatch.setattr(network, "outputs", overtaken)
+    assert [output.value for output in grid.outputs[:].values()] == pytest.approx([30, 0, 0])
+    assert grid.outputs["line 2"].value == 0
 
 
 def test_only_one_grid_changes_couplers_while_all_send_readings(server: weir.server.Server, substation: Any) -> None:
@@ -299,6 +375,7 @@ def test_other_clients_see_the_right_flows_or_a_doubt_during_a_distributed_outag
         rng = random.Random(seed)
         net = switched_net(pp, rng)
         net.switch["closed"] = True
+        net.gen["slack_weight"] = net.gen.max_p_mw
         local = weir.from_pandapower(net).outage(outage, slack="distributed")
         with bridge(server, net).outage(outage, slack="distributed") as grid:
             for name in rng.sample(sorted(local.inputs), 12) + ["gen 0", "Wind"]:
@@ -357,9 +434,7 @@ def test_switch_ends_a_distributed_outage(pp: Any, server: weir.server.Server) -
 
 
 def test_link_that_a_switch_cuts_off_is_never_wrong(pp: Any, server: weir.server.Server, substation: Any) -> None:
-    substation.switch["closed"] = [False, True]
-    pp.create_dcline(substation, 2, 1, 20, 0, 0, 1, 1)
-    grid = bridge(server, substation)
+    grid = bridge(server, with_link(pp, substation))
 
     post(server, {"Breaker": 0})
     with pytest.raises(weir.errors.InvalidSystem):
@@ -372,6 +447,57 @@ def test_link_that_a_switch_cuts_off_is_never_wrong(pp: Any, server: weir.server
     assert grid.outputs["Double"].value == pytest.approx(100)
     assert grid.open_switch("Breaker").outputs["Double"].value == pytest.approx(120)
     assert grid.close_switch("Breaker").outputs["Double"].value == pytest.approx(100)
+
+
+def test_timed_reading_stops_a_link_unless_it_is_late(pp: Any, backend: Backend, substation: Any) -> None:
+    net = with_link(pp, substation)
+    grid = open_grid(backend, net).close_switch("Breaker", time=START)
+
+    grid.set_inputs({"Breaker": 0, "East": 90}, time=START - 1)
+    net.load.p_mw = 90.0
+    assert_flows(grid.outputs[:], net, "late")
+
+    grid.set_inputs({"Breaker": 0, "East": 70}, time=START + 2)
+    grid.close_switch("Breaker", time=START + 1)
+    net.load.p_mw = 70.0
+    net.switch["closed"] = False
+    net.dcline["in_service"] = False
+    assert_flows(grid.outputs[:], net, "stopped")
+    assert grid.doubtful_inputs == 0
+
+
+def test_redundant_bridges_stop_a_link_once(
+    pp: Any, server: weir.server.Server, substation: Any, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    net = with_link(pp, substation)
+    first, second = bridge(server, net), bridge(server, net)
+    network = second._backend.network
+    edit = network.edit
+
+    def overtaken(update: Any) -> None:
+        first.open_switch("Breaker", time=START)
+        edit(update)
+
+    monkeypatch.setattr(network, "edit", overtaken)
+    second.open_switch("Breaker", time=START)
+    net.switch["closed"] = False
+    net.dcline["in_service"] = False
+    assert_flows(server.open("grid").outputs[:], net, "stopped")
+
+
+@pytest.mark.parametrize("time", [None, START])
+def test_grid_with_a_link_sends_readings_after_the_outage_of_another(
+    pp: Any, server: weir.server.Server, time: int | None
+) -> None:
+    net = switched_net(pp, random.Random(0))
+    pp.create_dcline(net, 3, 4, 20, 0, 0, 1, 1)
+    first, second = bridge(server, net), bridge(server, net)
+    first.outage("line 3")
+    second.set_inputs({"CB 4": 0, "Wind": 9}, time=time)
+
+    net.line.loc[[3, 4], "in_service"] = False
+    net.sgen.p_mw = 9.0
+    assert_flows(first.outputs[:], net, "both changes")
 
 
 @pytest.mark.parametrize("has_changed", [False, True])

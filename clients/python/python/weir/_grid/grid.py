@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
-from functools import cached_property
 from importlib import import_module
 from typing import TYPE_CHECKING, Any, cast
 
@@ -74,15 +73,12 @@ class Grid(DeviceMethods, Live):
     _PUBLIC_NAME = "weir.grids.Grid"
 
     _topology: Topology
+    _model: Model
+    """What the solver has."""
     _known_version: int
     """The version that `_topology` and `_model` describe. One statement sets all, so Ctrl-C cannot split them."""
     _bus_numbers: AmbiguousNumbers | None = None
     """Computed when an integer is first used after a change of the topology."""
-
-    @cached_property
-    def _model(self) -> Model:
-        """What the solver has. Only a grid that was pickled before grids had inputs uses this default."""
-        return model_without_inputs(self._topology)
 
     @property
     def _network(self) -> NetworkBackend:
@@ -273,12 +269,16 @@ class Grid(DeviceMethods, Live):
             return self._network.outputs(ids)
 
         with self._backend.lock:
-            topology = self._current()
-            balances = selection.balances(topology)
-            listed = None if ids is None else selection.ids
-            found = self._network.outputs(listed)
-            if found.version != self._known_version:
-                found = self._outputs_of_copy(topology, listed, found.doubtful_inputs)
+            return self._outputs_of(self._current(), ids)
+
+    def _outputs_of(self, topology: Topology, ids: list[EdgeId] | None) -> OutputValues:
+        """Return the outputs of the version that `_current` has returned. The caller has held the lock since."""
+        selection = Selection(topology.state.devices, ids or [])
+        balances = selection.balances(topology)
+        listed = None if ids is None else selection.ids
+        found = self._network.outputs(listed)
+        if found.version != self._known_version:
+            found = self._outputs_of_copy(topology, listed, found.doubtful_inputs)
 
         limited = island_outputs(topology)
         if ids is None:

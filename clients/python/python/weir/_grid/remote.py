@@ -22,7 +22,7 @@ from weir._grid.topology import Topology
 from weir._live.names import EdgeId
 from weir._live.outputs import Document, Edge, OutputValues
 from weir._live.system import Entries, Live
-from weir._remote.backend import RemoteLive
+from weir._remote.backend import RemoteBackend, RemoteLive
 from weir._remote.network import RemoteNetwork
 
 T = TypeVar("T")
@@ -98,12 +98,12 @@ class RemoteGrid(Grid, RemoteLive):
                 self._send({"inputs": readings} | timestamp, self._model, self._model)
                 self._catch_up()
                 warn_of_lost_supply(before, self._topology)
-            elif readings is None or self._stops_link(actions, readings):
-                if timestamp:
-                    raise unordered_change_error()
-                self._change(actions, {})
+            elif readings is None and timestamp:
+                raise unordered_change_error()
             elif readings and timestamp:
-                self._send({"inputs": readings} | timestamp, self._model, self._model)
+                self._set_timed_readings(actions, readings, timestamp)
+            elif readings is None or self._stops_link(actions, readings):
+                self._change(actions, {})
             elif readings:
                 self._set_untimed_readings(actions, readings)
 
@@ -115,8 +115,28 @@ class RemoteGrid(Grid, RemoteLive):
         """Return whether `actions` cut off an HVDC link, which changes more than inputs."""
         if not (self._opens_switch(readings) and self._topology.state.devices.injections.is_link.any()):
             return False
-        old = self._current()
+        try:
+            old = self._current()
+        except InvalidSystem:  # Only the grid that knows the other devices can stop a link.
+            return False
         return bool((Topology(plans.changed(old.state, actions)).supply.is_on != old.supply.is_on).any())
+
+    def _set_timed_readings(self, actions: list[Action], readings: dict[str, float], timestamp: Document) -> None:
+        """Send values of which the server skips the late ones, so that their effect is known only afterward."""
+        may_stop_link = self._stops_link(actions, readings)
+        self._send({"inputs": readings} | timestamp, self._model, self._model)
+        if may_stop_link:
+            with suppress(InvalidSystem):  # A redundant bridge with the same reading may have stopped it first.
+                self._stop_cut_off_links()
+
+    def _stop_cut_off_links(self) -> None:
+        """Stop the HVDC links that the switches on the server cut off."""
+        actual = self._read_model()
+        if actual.guard == self._model.guard:
+            old = self._topology
+            self._bus_numbers = None
+            self._topology, self._model = self._revise(actual)
+            warn_of_lost_supply(old, self._topology)
 
     def _set_untimed_readings(self, actions: list[Action], readings: dict[str, float]) -> None:
         """Send values that no newer ones can supersede, and apply them here too, which saves a download."""
@@ -143,20 +163,29 @@ class RemoteGrid(Grid, RemoteLive):
             self._current()  # Another client may have changed the node of a bus, or whether it is supplied.
         return super()._indices(index, name)
 
+    def _may_have_island(self) -> bool:
+        """Return whether switches may have cut off buses. Unlike `_current`, this does not download the network."""
+        if not self._model.has_nodes_of(self._topology):
+            return True
+        has_switch = bool(self._topology.state.devices.inputs.switches)
+        return has_switch and not cast(RemoteBackend, self._backend).has_unique_solution()
+
     def _outputs(self, ids: list[EdgeId] | None) -> OutputValues:
         self._catch_up()
         if ids is None and self._topology.state.devices.can_balance_island.any():
             self._current()
         values = super()._outputs(ids)
-        if self._model.has_nodes_of(self._topology) and all(value["value"] is not None for value in values._documents):
+        is_complete = all(value["value"] is not None for value in values._documents)
+        if is_complete and not self._may_have_island():
             return values
 
-        try:
-            topology = self._current()
-        except InvalidSystem:
-            return values
-        if self._known_version != values.version:
-            return values
+        with self._backend.lock:
+            try:
+                topology = self._current()
+                if self._known_version != values.version:
+                    values = self._outputs_of(topology, ids)
+            except (InvalidSystem, UnknownName):  # The devices are unknown, or an output uses an unsupplied bus.
+                return values
 
         is_cut_off = dict(zip(topology.table.names, ~topology.is_active))
         documents = [_without_flow(value) if is_cut_off.get(value["name"]) else value for value in values._documents]
@@ -175,7 +204,7 @@ class RemoteGrid(Grid, RemoteLive):
     def _solved(self, on_server: Callable[[], T], on_copy: Callable[[Live], T]) -> T:
         """Read from the server or, if buses without supply are islands there, from a copy that lacks them."""
         self._catch_up()
-        if self._model.has_nodes_of(self._topology):
+        if not self._may_have_island():
             with suppress(SolveError):
                 return on_server()
         with self._backend.lock:

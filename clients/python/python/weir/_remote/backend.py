@@ -314,6 +314,14 @@ class RemoteBackend:
     def residual_norm(self) -> float:
         return self._read().residual_norm
 
+    def has_unique_solution(self) -> bool:
+        """Wait for the solution without downloading it, and return whether it exists and is the only one."""
+        try:
+            _, headers = self._session.execute(partial(self._wait_for_solution, "&indices=0"))
+        except SolveError:
+            return False
+        return headers.get("weir-undetermined", "0") == "0"
+
     def solve(self, B: Vector, x0: Vector | None, transposed: bool) -> Vector:
         def request(session: str, version: int) -> bytes:
             target = f"sessions/{session}/solve?transposed={int(transposed)}&at_least={version}"
