@@ -189,7 +189,7 @@ export interface InputValue {
   /** An entry of `b` that agents report is listed too, as `b[LABEL]` or `b[INDEX]`. */
   name: string;
   value: number;
-  /** When the value was measured or, without a time, when it arrived. A value from a definition has none. */
+  /** When the value was measured or, without a time, when it arrived. A value from the first definition has none. */
   time?: Date;
   /**
    * `stale` if its agents are silent, `no_quorum` if too few confirm it, and `unexpected` if it differs from its
@@ -368,8 +368,9 @@ export interface Live {
   /** Removes edges. To switch one off and on, setting its weight is cheaper. */
   removeEdge(edges: EdgeId | ArrayLike<EdgeId>): Promise<void>;
   /**
-   * Sets inputs by name. `time` is when the values were measured, at most five minutes ahead. A value is then skipped if
-   * its input has a newer one, from any client. An input for which agents have values cannot be set or removed.
+   * Sets inputs by name. `time` is when the values were measured, as a `Date` or in milliseconds since 1970, and at
+   * most five minutes ahead. A number that looks like seconds is rejected. With a `time`, a value is skipped if its
+   * input has a newer one, from any client. An input for which agents have values cannot be set or removed.
    */
   setInputs(values: Readonly<Record<string, number>>, options?: { time?: Date | number }): Promise<void>;
   /** Adds inputs, or redefines existing ones. A node or edge that an input uses cannot be removed. */

@@ -23,6 +23,12 @@ export class InputTimes {
    * @type {Map<string, { time: number, mark: number }>}
    */
   #records = new Map();
+  #names;
+
+  /** @param {{ name: string }[]} inputs The definitions with which the system opens. */
+  constructor(inputs) {
+    this.#names = new Set(inputs.map(({ name }) => name));
+  }
 
   /** @param {string} name */
   timeOf(name) {
@@ -45,15 +51,24 @@ export class InputTimes {
   }
 
   /**
-   * Records an edit that has been applied.
+   * Records an edit that has been applied. A redefinition with a value sets its input, unlike a first definition.
    * @param {any} edit
    * @param {number} now
    */
-  record({ remove_inputs = [], inputs = [], timestamp }, now) {
-    for (const name of remove_inputs) this.#records.delete(name);
-    for (const [name] of inputs) {
+  record({ remove_inputs = [], add_inputs = [], inputs = [], timestamp }, now) {
+    const recordValue = name => {
       this.#records.set(name, { time: timestamp ?? now, mark: timestamp ?? this.#markOf(name) });
+    };
+
+    for (const name of remove_inputs) {
+      this.#names.delete(name);
+      this.#records.delete(name);
     }
+    for (const { name, value } of add_inputs) {
+      if (value !== undefined && this.#names.has(name)) recordValue(name);
+      this.#names.add(name);
+    }
+    for (const [name] of inputs) recordValue(name);
   }
 
   /** @param {string} name */

@@ -167,7 +167,7 @@ class LocalLive extends Editable {
   /** @type {number} */
   #size;
   #labels = new Labels();
-  #inputTimes = new InputTimes();
+  #inputTimes;
   #hasEdges;
   #hasNetwork;
   #isClosed = false;
@@ -183,6 +183,7 @@ class LocalLive extends Editable {
     const { labels, edges, inputs, outputs } = system.network ?? {};
     this.#size = system.size;
     if (labels) this.#labels.update(system.size, labels.entries());
+    this.#inputTimes = new InputTimes(inputs ?? []);
     this.#hasEdges = !system.layout;
     this.#hasNetwork = Boolean(labels || edges || inputs || outputs?.length);
 

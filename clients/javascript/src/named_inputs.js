@@ -10,6 +10,12 @@ const MAX_REPORTERS = 4096;
 /** The latest time that a server accepts in any request, in milliseconds since 1970. */
 const MAX_TIME_MS = 9e12;
 
+/**
+ * Returns whether a time is one of the years 2001 to 2286 in seconds. Its values would be older than all others.
+ * @type {(milliseconds: number) => boolean}
+ */
+const looksLikeSeconds = milliseconds => milliseconds >= 1e9 && milliseconds < 1e10;
+
 const QUORUM = rule(
   `an integer from 1 to ${MAX_REPORTERS}`,
   count => isIndex(count) && count >= 1 && count <= MAX_REPORTERS,
@@ -93,7 +99,12 @@ export const toInputNames = given =>
 export function toInputValues(values, options) {
   const inputs = toNamedValues(values, 'values', 'invalid-costs');
   const { time } = checked(options ?? {}, { time: optional(TIME) }, 'options', 'invalid-request');
-  return { inputs, timestamp: time == null ? undefined : Number(time) };
+  if (time == null) return { inputs, timestamp: undefined };
+
+  const timestamp = Number(time);
+  if (looksLikeSeconds(timestamp))
+    throw invalid('invalid-request', 'options.time', TIME.expected, `${timestamp}, which looks like seconds`);
+  return { inputs, timestamp };
 }
 
 /**

@@ -132,6 +132,18 @@ test('results count an input as doubtful until its quorum has reported', async (
   await system.close();
 });
 
+test('an input is doubtful while it differs from its expected value', async () => {
+  const system = await server.live(IDENTITY, [1, 2], { inputs: [{ name: 'load', b: { 0: 2 }, expected: 0 }] });
+  const quality = async () => [(await system.inputs()).inputs[0].state, (await system.read()).doubtfulInputs];
+  assert.deepEqual(await quality(), ['good', 0]);
+
+  await system.setInputs({ load: 3 });
+  assert.deepEqual(await quality(), ['unexpected', 1]);
+  await system.addInputs({ name: 'load', b: { 0: 2 }, expected: 3 });
+  assert.deepEqual(await quality(), ['good', 0]);
+  await system.close();
+});
+
 test("the session's quorum applies to entries of b, which are listed as inputs", async () => {
   const system = await server.live(IDENTITY, [1, 2], { minReporters: 2 });
   await system.report('north', 1, 7);

@@ -141,6 +141,25 @@ for (const [name, backend] of [
     assertClose(await flowsOf(grid), [0, 0.5, 1.5]);
   });
 
+  testInputs('a redefinition with a value sets its input', async grid => {
+    const timeOf = async name => (await grid.inputs({ names: [name] })).inputs[0].time;
+    await grid.setInputs({ load: 1 }, { time: 2000 });
+    await grid.addInputs([INPUTS[0], { name: 'solar', value: 1 }]);
+    assert.deepEqual([await timeOf('load'), await timeOf('solar')], [new Date(2000), undefined]);
+
+    await grid.addInputs([...INPUTS, { name: 'solar' }].map(input => ({ ...input, value: 0 })));
+    for (const name of ['load', 'CB 1, north', 'solar']) assert.ok((await timeOf(name)) > new Date(2000), name);
+    await grid.setInputs({ load: 9 }, { time: 1000 });
+    assert.deepEqual(await inputValues(grid, { names: ['load'] }), [['load', 0]]);
+  });
+
+  testInputs('a definition keeps its expected value, and other values still apply', async grid => {
+    await grid.addInputs({ ...INPUTS[0], expected: 0 });
+    await grid.setInputs({ load: 1.5 });
+    assertClose(await flowsOf(grid), [1, 0.5, 2.5]);
+    assert.equal((await grid.readNetwork()).inputs.find(({ name }) => name === 'load').expected, 0);
+  });
+
   testInputs('a value from a correct clock replaces one from a fast clock', async grid => {
     await grid.setInputs({ load: 1 }, { time: Date.now() + 240_000 });
     await grid.setInputs({ load: 2 }, { time: Date.now() + 120_000 });
@@ -196,6 +215,7 @@ for (const [name, backend] of [
 
     for (const call of [
       () => grid.setInputs({ load: 1 }, { time: new Date(NaN) }),
+      () => grid.setInputs({ load: 1 }, { time: Date.now() / 1000 }),
       () => grid.setInputs({ load: 1 }, { timestamp: 1 }),
       () => grid.inputs({ state: 'stale' }),
       () => grid.whatIf([{ setInputs: [[{ load: 1 }, { time: 1 }]] }]),
