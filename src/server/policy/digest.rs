@@ -168,7 +168,8 @@ impl Digested for Input {
     fn write(&self, input: &mut DigestInput) {
         let Self { name, value, b, entries, edges, binary, expected, min_reporters } = self;
         input.add(name).add(value).add(b).add(entries).add(edges);
-        input.add(binary).add(expected).add(min_reporters.map(u32::from));
+        input.add(binary).add(min_reporters.map(u32::from));
+        input.add_tagged("expected", *expected);
     }
 }
 
