@@ -12,7 +12,7 @@ use weir_session::solve::SourcedUpdate;
 use weir_solver::advanced::LinearSystem;
 use weir_solver::{Assignments, Update, gallery};
 
-use super::{AttemptError, CostSender};
+use super::{AttemptError, CostSender, SentUpdate};
 use crate::checks::findings::CheckFailure;
 use crate::checks::reference_model::ReferenceModel;
 use crate::cluster::machine::Process;
@@ -83,19 +83,35 @@ impl CostSender {
         })
     }
 
-    /// Applies the accepted updates to the initial system, in the order of their versions.
-    fn replay(&self) -> Result<ReferenceModel, CheckFailure> {
-        let mut accepted = vec![];
-        for (number, sent) in (1..).zip(&self.sent) {
-            match sent.version() {
-                Some(version) => accepted.push((version, sent.update.clone())),
-                None if sent.update.is_replacement() => {
+    /// Checks that each replacement was applied before all later updates. One that was lost is resent
+    /// after them, and must then be rejected.
+    fn check_order_of_replacements(&self) -> Result<(), CheckFailure> {
+        let mut first_later_version = None;
+        for (index, sent) in self.sent.iter().enumerate().rev() {
+            let number = index + 1;
+            match (sent.version(), first_later_version) {
+                _ if !sent.update.is_replacement() => {}
+                (None, None) => {
                     let detail = format!("update {number}, a valid replacement, was rejected");
                     return Err((Invariant::ClientsAreServed, detail));
                 }
-                None => {}
+                (Some(version), Some(later)) if later < version => {
+                    let detail = format!("update {number}, a replacement, undid a later update");
+                    return Err((Invariant::AcknowledgedUpdatesSurvive, detail));
+                }
+                (None, Some(_)) | (Some(_), _) => {}
             }
+            first_later_version = first_later_version.into_iter().chain(sent.version()).min();
         }
+        Ok(())
+    }
+
+    /// Applies the accepted updates to the initial system, in the order of their versions.
+    fn replay(&self) -> Result<ReferenceModel, CheckFailure> {
+        self.check_order_of_replacements()?;
+
+        let with_version = |sent: &SentUpdate| Some((sent.version()?, sent.update.clone()));
+        let mut accepted = Vec::from_iter(self.sent.iter().filter_map(with_version));
         let of_storms = self.storm_target.iter().flat_map(|target| target.accepted(self.session));
         accepted
             .extend(of_storms.map(|(version, update)| (version, SourcedUpdate::new(update, None))));
