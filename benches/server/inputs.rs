@@ -14,6 +14,9 @@ const ORDER: usize = 4_000;
 const AGENTS: usize = 5;
 const RUNS: usize = 7;
 
+/// Returns the line of a stream that has this number.
+type Line = fn(usize) -> Value;
+
 /// How a line refers to the entry of `b` that it changes.
 #[derive(Clone, Copy)]
 enum Target {
@@ -47,7 +50,7 @@ pub(crate) fn run(lines: u32) {
         print_comparison(&title, &interleave(RUNS, contenders.into()));
     }
 
-    let forms: [(_, _, fn(usize) -> Value); 3] = [
+    let forms: [(_, _, Line); 3] = [
         ("edit of b", "/costs", edit_of_b),
         ("input", "/inputs", input_value),
         ("input with a timestamp", "/costs", timed_input_value),

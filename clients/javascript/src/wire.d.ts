@@ -190,6 +190,11 @@ export interface components {
             /** @description Whether only 0 and 1 are valid, as for a breaker. */
             binary?: boolean | null;
             /**
+             * Format: double
+             * @description The value for which the rest of the system was computed. At any other, the input is doubtful.
+             */
+            expected?: number | null;
+            /**
              * Format: int64
              * @description How many active agents must report the input before it follows them. It overrides that of the session.
              */
@@ -2757,6 +2762,11 @@ export interface components {
             edges?: (number | string)[];
             /** @description Whether only 0 and 1 are valid. */
             binary?: boolean;
+            /**
+             * Format: double
+             * @description The value for which the rest of the system was computed.
+             */
+            expected?: number;
             /** Format: int64 */
             min_reporters?: number;
         };
@@ -2788,7 +2798,7 @@ export interface components {
          * @description Whether the value of an input can be relied on.
          * @enum {string}
          */
-        InputQuality: "good" | "stale" | "no_quorum";
+        InputQuality: "good" | "stale" | "no_quorum" | "unexpected";
         /** @description An agent's latest value for an input. */
         Reporter: {
             node_id: string;
