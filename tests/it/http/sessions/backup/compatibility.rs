@@ -140,7 +140,15 @@ fn version_1_loses_no_field_in_a_restore() {
         let request = format!("GET /api/v1/sessions/{session}/export");
         let export = restored.send("operations", &request, "").bytes();
         let found: Value = serde_json::from_slice(from_export(&export).unwrap()).unwrap();
-        let original: Value = serde_json::from_str(line).unwrap();
+        let mut original: Value = serde_json::from_str(line).unwrap();
+
+        // Version 1 has no times of values, so they count as received at the session's last activity.
+        let last_activity: jiff::Timestamp =
+            original["last_activity"].as_str().unwrap().parse().unwrap();
+        for value in original["reports"]["values"].as_array_mut().unwrap() {
+            value["received_at"] = last_activity.as_microsecond().into();
+        }
+
         let renewed = ["internal_id", "system_version", "opened_at", "last_activity", "x"];
         for (field, value) in original.as_object().unwrap() {
             assert!(
