@@ -1,6 +1,6 @@
-# Lines fail and return in storms of updates, while clients watch the limits, read flows, screen
-# outages and ask for sensitivities through random nodes. Sessions are evicted between storms, and
-# nodes fail. Every result is recomputed for the version that it names. Run this over many seeds.
+# Lines fail and return in storms of updates, while clients watch the limits, read alarms and flows,
+# screen outages and ask for sensitivities through random nodes. Sessions are evicted between storms,
+# and nodes fail. Every result is recomputed for the version that it names. Run this over many seeds.
 name: networks are watched and queried during failovers
 time_limit: 600 s
 nodes: 3

@@ -74,15 +74,23 @@ fn fields(schema: &mut Map<String, Value>) -> impl Iterator<Item = &mut Map<Stri
     fields.into_iter().flat_map(Map::values_mut).filter_map(Value::as_object_mut)
 }
 
-/// Leaves the description of an array to the array. Those of its items and their alternatives repeat
-/// what a label or an index is.
+/// Leaves the description of an array to the array. Those of its items and their fields repeat what a
+/// label or an index is.
 fn hide_item_descriptions(schema: &mut Schema) {
     let Some(Value::Object(items)) = schema.get_mut("items") else { return };
     items.remove("description");
+    for field in fields(items) {
+        field.remove("description");
+    }
+}
 
-    let choices = items.get_mut("anyOf").and_then(Value::as_array_mut);
+/// Leaves the description of alternatives to their field, unless they are objects.
+fn hide_choice_descriptions(schema: &mut Schema) {
+    let choices = schema.get_mut("anyOf").and_then(Value::as_array_mut);
     for choice in choices.into_iter().flatten().filter_map(Value::as_object_mut) {
-        choice.remove("description");
+        if !choice.contains_key("properties") {
+            choice.remove("description");
+        }
     }
 }
 
@@ -93,7 +101,8 @@ fn generate<T: JsonSchema>(mut settings: SchemaSettings, omitted: &[&str]) -> Ma
         normalize(schema);
         optional_fields(schema).for_each(non_null);
         hide_item_descriptions(schema);
-        for keyword in omitted.iter().chain(&["title", "format", "examples"]) {
+        hide_choice_descriptions(schema);
+        for keyword in omitted.iter().chain(&["title", "format", "examples", "minLength"]) {
             schema.remove(*keyword);
         }
     };

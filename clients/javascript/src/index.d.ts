@@ -256,6 +256,8 @@ export interface Outputs {
   /** The number of inputs whose state is not good. */
   doubtfulInputs: number;
   outputs: OutputValue[];
+  /** Set by `watch` if the server no longer had some changes of state, because the watch was 10,000 alarms behind. */
+  missedChanges?: true;
 }
 
 /**
@@ -418,7 +420,9 @@ export interface Live {
   /**
    * Yields the outputs that are not within their limits, and from then on those whose state has changed. One stays
    * `violated` until it is inside its limits by `deadBand`. With `names`, yields those outputs whenever the system has
-   * been solved. A slow consumer gets the newest, and so can miss a brief violation.
+   * been solved. Changes that arrive together, or while the consumer is busy, are merged into the newest, so it can miss
+   * a brief violation; on a server, `followAlarms` reports each. After a reconnection, the current states can be followed
+   * by the changes in between, with their earlier `version`, which end in the current states again.
    */
   watch(
     options?: Abortable & ({ deadBand?: number } | { names: readonly string[] }),
@@ -529,6 +533,58 @@ export interface SessionOptions {
   certified?: boolean;
   /** Initial number of iterations or states between automatic verifications. By default, those take 2% of the work. */
   verificationInterval?: number;
+  /** Which versions are checked for alarms. `latest` is faster, but can miss a brief violation. Default: `all`. */
+  alarmVersions?: 'all' | 'latest';
+  /** How far a violated output must be inside its limits for an alarm to report it as `within`. Default: 0. */
+  alarmDeadBand?: number;
+  /** How long the new state of an output must last before it becomes an alarm. Default: 0. */
+  alarmDelayMs?: number;
+}
+
+/** A change in a session that has limits. */
+export interface Alarm {
+  /** A session numbers its alarms from 1, without gaps. */
+  id: number;
+  /**
+   * `state` if an output has entered another state, and `limit` if an update has changed its limits. `no_solution` if
+   * the system has no solution from this version on, and `solved` if it has one again.
+   */
+  kind: 'state' | 'limit' | 'no_solution' | 'solved';
+  /** The version at which the change happened. */
+  version: number;
+  /** When the server applied the update that produced this version. */
+  time: Date;
+  /** The `source_node` of that update, or the agent of a report. Each `RemoteLive` has a random one. */
+  source?: string;
+  /** For `state` and `limit`, the name of the edge or output. */
+  output?: string;
+  /** For `state`, the new state. */
+  state?: OutputValue['state'];
+  /** For `state`, unless the output is undetermined or its limits were removed. */
+  value?: number;
+  /** Upper bound on the absolute error of `value`, if there is one. */
+  errorBound?: number;
+  errorBoundKind?: BoundKind;
+  min?: number;
+  max?: number;
+  /** For `state`, the number of inputs whose state was not good, if there were any. */
+  doubtfulInputs?: number;
+  /** For `limit`, the earlier lower limit, if there was one. */
+  previousMin?: number;
+  /** For `limit`, the earlier upper limit, if there was one. */
+  previousMax?: number;
+  /** For `no_solution`, the reason. */
+  detail?: string;
+}
+
+export interface AlarmOptions extends Abortable {
+  /** The `id` of the last alarm that the caller has handled. Default: 0, for all alarms. */
+  after?: number;
+  /**
+   * Receives the number of requested alarms that are gone, because a session retains only its latest 10,000. It is
+   * awaited before the alarms after the gap are delivered. Without it, a gap is an error.
+   */
+  onMissed?: (count: number) => unknown;
 }
 
 /** Returns the 64-byte Ed25519 signature of a message. */
@@ -568,6 +624,19 @@ export interface RemoteLive extends Live {
    * @throws {SessionEnded} when the session is deleted or expires.
    */
   states(options?: RemoteFollowOptions): AsyncGenerator<State, void, undefined>;
+  /**
+   * Returns the alarms in order. They include those of all earlier updates of this object, unless `alarmDelayMs` still
+   * postpones them.
+   * @throws {ServerError} with the code `alarms-missed` if some are gone, unless `onMissed` is given.
+   */
+  alarms(options?: AlarmOptions): Promise<Alarm[]>;
+  /**
+   * Yields each alarm exactly once and in order, through reconnects and failover, until `close`. It buffers at most 1,000,
+   * so a slow consumer falls behind on the server.
+   * @throws {ServerError} with the code `alarms-missed` if some are gone, unless `onMissed` is given.
+   * @throws {SessionEnded} when the session is deleted or expires.
+   */
+  followAlarms(options?: AlarmOptions): AsyncGenerator<Alarm, void, undefined>;
   /** Makes an agent a member of the session before its first report, which would join too. */
   join(agent: string, options?: JoinOptions): Promise<JoinResponse>;
   /**

@@ -32,6 +32,7 @@ const OPTION_TYPES = {
   preconditioner: NAME_TYPE,
   name: NAME_TYPE,
   aggregation: NAME_TYPE,
+  alarmVersions: NAME_TYPE,
   certified: { expected: 'true or false', isValid: value => typeof value === 'boolean' },
 };
 

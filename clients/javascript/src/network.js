@@ -28,6 +28,8 @@ const END = rule('an index, a label, or null for the ground', end => end === nul
 const SELECTION = rule('"all", or an array of indices and names', given => given === 'all' || IDS.isValid(given));
 const DEAD_BAND = rule('a non-negative number', value => Number.isFinite(value) && value >= 0);
 const DOUBTFUL = rule('"doubtful"', state => state === 'doubtful');
+const ALARM_ID = rule('the ID of an alarm, or 0', id => Number.isSafeInteger(id) && id >= 0);
+const FUNCTION = rule('a function', value => typeof value === 'function');
 const SIGNAL = rule('an AbortSignal', signal => Boolean(signal.throwIfAborted));
 
 const LIMITS = { min: optional(NUMBER), max: optional(NUMBER), limit: optional(NUMBER) };
@@ -255,6 +257,12 @@ export function toWatch(given) {
   return { names: names ? [...names] : undefined, deadBand: deadBand ?? undefined, signal };
 }
 
+export function toAlarmQuery(given) {
+  const fields = { after: optional(ALARM_ID), onMissed: optional(FUNCTION) };
+  const { after, onMissed, signal } = checkedOptions(given, fields);
+  return { after: after ?? 0, onMissed: onMissed ?? undefined, signal };
+}
+
 export function toSensitivityQuery(output, given) {
   const { largest, signal } = checkedOptions(given, { largest: optional(COUNT) });
   checkedValue(output, ID, 'output', 'invalid-request');
@@ -288,6 +296,16 @@ export const decodeOutputs = ({ system_version, doubtful_inputs = 0, outputs }) 
   doubtfulInputs: doubtful_inputs,
   outputs: outputs.map(decodeValue),
 });
+
+/** @returns {api.Alarm} */
+export function decodeAlarm(alarm) {
+  const { id, kind, system_version: version, time, source, output, state, value, min, max, detail } = alarm;
+  const bound = { errorBound: alarm.error_bound, errorBoundKind: alarm.error_bound_kind };
+  const previous = { previousMin: alarm.previous_min, previousMax: alarm.previous_max };
+  const doubt = { doubtfulInputs: alarm.doubtful_inputs };
+  const details = compact({ source, output, state, value, ...bound, min, max, ...doubt, ...previous, detail });
+  return { id, kind, version, time: new Date(time), ...details };
+}
 
 /**
  * Throws the solver's `error`, unless it is about unbalanced islands of a network. The rest of such a network is solved

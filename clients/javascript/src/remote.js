@@ -19,6 +19,9 @@ const SESSION_OPTIONS = [
   'min_reporters',
   'certified',
   'verification_interval',
+  'alarm_versions',
+  'alarm_dead_band',
+  'alarm_delay_ms',
 ];
 
 const LINGER_MS = 3_600_000;

@@ -345,6 +345,18 @@ export interface components {
              * @description How many active agents must report an input or an entry of `b` before it follows them. An input can set its own. By default, a median or a trimmed mean needs half of the agents that it last had.
              */
             min_reporters?: number | null;
+            /** @description Which versions a live session with limits checks for alarms. Default: `all`. */
+            alarm_versions?: components["schemas"]["CheckedVersions"] | null;
+            /**
+             * Format: double
+             * @description How far a violated output must be inside its limits before an alarm reports it as within them, in its own units. Default: `0`.
+             */
+            alarm_dead_band?: number | null;
+            /**
+             * Format: int64
+             * @description How long the new state of an output must last before it becomes an alarm, in milliseconds. Default: `0`.
+             */
+            alarm_delay_ms?: number | null;
             /** @description Whether the session stays open after it is solved, and accepts updates. Default: `false`. */
             live?: boolean | null;
             /** @description Whether validators certify the session's solutions. Implies `live`. Default: `false`. */
@@ -384,6 +396,11 @@ export interface components {
          * @enum {string}
          */
         CostAggregation: "sum" | "weighted_average" | "median" | "trimmed_mean" | "last";
+        /**
+         * @description Which versions a session checks against its limits.
+         * @enum {string}
+         */
+        CheckedVersions: "all" | "latest";
         /**
          * @description A linear system `A x = b`, and how to solve it.
          * @example {
@@ -1060,6 +1077,11 @@ export interface components {
              * @description With `outputs`: how far a violated output must be inside its limits to count as within them. Default: `0`.
              */
             dead_band?: number | null;
+            /**
+             * Format: int64
+             * @description Adds `alarms` frames, starting after the alarm with this `id`. 0 starts with the first.
+             */
+            alarms_after?: number | null;
         };
         UnsubscribeMessage: {
             /** @description A client-chosen ID that is echoed in the response. */
@@ -1570,7 +1592,7 @@ export interface components {
          */
         Freedom: "constant" | "arbitrary" | "vector";
         /** @description One numbered message that a solver session streams to its subscribers, such as a progress update, the solution or an error. */
-        Frame: components["schemas"]["SessionOpenedFrame"] | components["schemas"]["PreparedFrame"] | components["schemas"]["IterationUpdateFrame"] | components["schemas"]["CostsAcceptedFrame"] | components["schemas"]["SystemReplacedFrame"] | components["schemas"]["AgentChangedFrame"] | components["schemas"]["MethodChangedFrame"] | components["schemas"]["CorrectionFrame"] | components["schemas"]["ConvergenceSignalFrame"] | components["schemas"]["VerificationResultFrame"] | components["schemas"]["SolutionFrame"] | components["schemas"]["SnapshotFrame"] | components["schemas"]["OutputsFrame"] | components["schemas"]["EstimatesFrame"] | components["schemas"]["GapFrame"] | components["schemas"]["RestoredFrame"] | components["schemas"]["DurabilityFrame"] | components["schemas"]["HeartbeatFrame"] | components["schemas"]["ErrorFrame"] | components["schemas"]["EndFrame"];
+        Frame: components["schemas"]["SessionOpenedFrame"] | components["schemas"]["PreparedFrame"] | components["schemas"]["IterationUpdateFrame"] | components["schemas"]["CostsAcceptedFrame"] | components["schemas"]["SystemReplacedFrame"] | components["schemas"]["AgentChangedFrame"] | components["schemas"]["MethodChangedFrame"] | components["schemas"]["CorrectionFrame"] | components["schemas"]["ConvergenceSignalFrame"] | components["schemas"]["VerificationResultFrame"] | components["schemas"]["SolutionFrame"] | components["schemas"]["SnapshotFrame"] | components["schemas"]["OutputsFrame"] | components["schemas"]["AlarmsFrame"] | components["schemas"]["EstimatesFrame"] | components["schemas"]["GapFrame"] | components["schemas"]["RestoredFrame"] | components["schemas"]["DurabilityFrame"] | components["schemas"]["HeartbeatFrame"] | components["schemas"]["ErrorFrame"] | components["schemas"]["EndFrame"];
         /**
          * Format: int64
          * @description Sequence number of a frame in its session's stream. It starts at 1, and jumps to a new epoch's range when the session is restored.
@@ -2193,6 +2215,69 @@ export interface components {
          * @enum {string}
          */
         LimitState: "within" | "violated" | "uncertain" | "undetermined";
+        /** @description A change in a session that has limits. */
+        Alarm: {
+            /**
+             * Format: int64
+             * @description A session numbers its alarms from 1, without gaps.
+             */
+            id: number;
+            kind: components["schemas"]["AlarmKind"];
+            /** @description The version at which the change happened. */
+            system_version: components["schemas"]["SystemVersion"];
+            /** @description When the server applied the update that produced this version. */
+            time: components["schemas"]["Timestamp"];
+            /** @description The `source_node` of that update, if it had an idempotency key, or the agent of a report. */
+            source?: string;
+            /** @description The name of the edge or output. Present for the kinds `state` and `limit`. */
+            output?: string;
+            /** @description The new state of the output. Present for the kind `state`. */
+            state?: components["schemas"]["LimitState"];
+            /**
+             * Format: double
+             * @description The value that has this state. Absent if it is undetermined, or its limits were removed.
+             */
+            value?: number;
+            /**
+             * Format: double
+             * @description Bound on the absolute error of `value`, if there is one.
+             */
+            error_bound?: number;
+            /** @description Whether `error_bound` is proven or estimated. */
+            error_bound_kind?: components["schemas"]["BoundKind"];
+            /**
+             * Format: double
+             * @description The lower limit of the output at this version, if it has one.
+             */
+            min?: number;
+            /**
+             * Format: double
+             * @description The upper limit of the output at this version, if it has one.
+             */
+            max?: number;
+            /**
+             * Format: int64
+             * @description For the kind `state`: the number of inputs whose state was not good. Present if there were any.
+             */
+            doubtful_inputs?: number;
+            /**
+             * Format: double
+             * @description For the kind `limit`: the earlier lower limit, if there was one.
+             */
+            previous_min?: number;
+            /**
+             * Format: double
+             * @description For the kind `limit`: the earlier upper limit, if there was one.
+             */
+            previous_max?: number;
+            /** @description For the kind `no_solution`: the reason. */
+            detail?: string;
+        };
+        /**
+         * @description What an alarm reports.
+         * @enum {string}
+         */
+        AlarmKind: "state" | "limit" | "no_solution" | "solved";
         /** @description A server-sent event. To resume a stream, send the last `id` as `Last-Event-ID`. */
         FrameEvent: {
             /** @description The `type` of the frame. */
@@ -2806,6 +2891,23 @@ export interface components {
             value: number;
             /** @description Whether the agent is silent. Its value then counts only in a `sum`. */
             silent: boolean;
+        };
+        /** @description The alarms that a client has requested. */
+        AlarmsResponse: {
+            session_id: components["schemas"]["SessionName"];
+            alarms: components["schemas"]["Alarm"][];
+            /**
+             * Format: int64
+             * @description The number of requested alarms before these that the session no longer has. If it is not 0, read the outputs to learn their current states.
+             */
+            missed: number;
+            /**
+             * Format: int64
+             * @description The `id` of the session's latest alarm, or 0 if it has had none.
+             */
+            last_id: number;
+            /** @description Every version up to this one has been checked. Its alarms have an `id` of at most `last_id`, unless `alarm_delay_ms` still postpones them. Absent before the first check on this node. */
+            checked_version?: components["schemas"]["SystemVersion"];
         };
         /** @description The values of a session's outputs at one version. */
         OutputsResponse: {
@@ -4251,6 +4353,37 @@ export interface components {
              * @description Number of inputs whose state is not good. Present if there are any.
              */
             doubtful_inputs?: number;
+            /** @description Present if changes of state before this frame may be missing, because the watch has fallen too far behind the alarms, or has lacked memory. */
+            missed_changes?: boolean;
+        };
+        /** @description The next alarms, for a subscriber with `alarms_after`. The frame repeats the previous `sequence`, and has the `system_version` of its last alarm. */
+        AlarmsFrame: {
+            /** @description The session that published the frame: its name, or its internal ID if it has none. */
+            session_id: components["schemas"]["SessionName"];
+            /** @description Sequence number of the frame. It increases by one per frame that the session publishes, and jumps ahead when the session is restored. A slow subscriber misses the numbers of conflated frames, and frames sent to only one subscriber repeat the previous number. */
+            sequence: components["schemas"]["FrameSequence"];
+            /** @description Time at which the frame was created. */
+            timestamp: components["schemas"]["Timestamp"];
+            /** @description Version of the system that the frame describes. Each accepted update increments it. */
+            system_version: components["schemas"]["SystemVersion"];
+            /**
+             * @description discriminator enum property added by openapi-typescript
+             * @enum {string}
+             */
+            type: "alarms";
+            alarms: components["schemas"]["Alarm"][];
+            /**
+             * Format: int64
+             * @description The number of requested alarms before these that the session no longer has. If it is not 0, read the outputs to learn their current states.
+             */
+            missed: number;
+            /**
+             * Format: int64
+             * @description The `id` of the session's latest alarm, or 0 if it has had none.
+             */
+            last_id: number;
+            /** @description Every version up to this one has been checked. Its alarms have an `id` of at most `last_id`, unless `alarm_delay_ms` still postpones them. Absent before the first check on this node. */
+            checked_version?: components["schemas"]["SystemVersion"];
         };
         /** @description Estimates of the entries that a subscriber lists in `follow`, for the frame's `system_version`, while a long solve has not reached that version. They are not part of `x`, so do not apply them to a copy of it. The frame repeats the previous `sequence`, and is neither replayed nor sent to a subscriber that is behind. */
         EstimatesFrame: {
@@ -4743,6 +4876,7 @@ export type MethodName = components['schemas']['MethodName'];
 export type PreconditionerName = components['schemas']['PreconditionerName'];
 export type Sweep = components['schemas']['Sweep'];
 export type CostAggregation = components['schemas']['CostAggregation'];
+export type CheckedVersions = components['schemas']['CheckedVersions'];
 export type SolveRequest = components['schemas']['SolveRequest'];
 export type Matrix = components['schemas']['Matrix'];
 export type MatrixObject = components['schemas']['MatrixObject'];
@@ -4827,6 +4961,8 @@ export type RowFaults = components['schemas']['RowFaults'];
 export type Detection = components['schemas']['Detection'];
 export type OutputValue = components['schemas']['OutputValue'];
 export type LimitState = components['schemas']['LimitState'];
+export type Alarm = components['schemas']['Alarm'];
+export type AlarmKind = components['schemas']['AlarmKind'];
 export type FrameEvent = components['schemas']['FrameEvent'];
 export type SessionStatus = components['schemas']['SessionStatus'];
 export type SessionTakeover = components['schemas']['SessionTakeover'];
@@ -4859,6 +4995,7 @@ export type InputsResponse = components['schemas']['InputsResponse'];
 export type InputStatus = components['schemas']['InputStatus'];
 export type InputQuality = components['schemas']['InputQuality'];
 export type Reporter = components['schemas']['Reporter'];
+export type AlarmsResponse = components['schemas']['AlarmsResponse'];
 export type OutputsResponse = components['schemas']['OutputsResponse'];
 export type BlockSolveResponse = components['schemas']['BlockSolveResponse'];
 export type ColumnSolution = components['schemas']['ColumnSolution'];
@@ -4930,6 +5067,7 @@ export type VerificationResultFrame = components['schemas']['VerificationResultF
 export type SolutionFrame = components['schemas']['SolutionFrame'];
 export type SnapshotFrame = components['schemas']['SnapshotFrame'];
 export type OutputsFrame = components['schemas']['OutputsFrame'];
+export type AlarmsFrame = components['schemas']['AlarmsFrame'];
 export type EstimatesFrame = components['schemas']['EstimatesFrame'];
 export type GapFrame = components['schemas']['GapFrame'];
 export type RestoredFrame = components['schemas']['RestoredFrame'];

@@ -412,7 +412,13 @@ test('a watch warns while the server lacks memory, and then catches up', async t
   assert.match(await warned, /memory/);
 
   await star.set(0, 2000);
-  assert.equal((await alerts.next()).value.outputs.length, 1);
+  const states = new Map();
+  const violated = () => [...states.keys()].filter(name => states.get(name) === 'violated');
+  for await (const { version, outputs } of alerts) {
+    for (const { name, state } of outputs) states.set(name, state);
+    if (version === 2 && violated().length === 1) break;
+  }
+  assert.deepEqual(violated(), [edges[0].name]);
   await star.close();
 });
 

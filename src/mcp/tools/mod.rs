@@ -1,5 +1,6 @@
 //! The tools, one per file.
 
+mod alarms;
 mod analyze;
 mod delete;
 mod list;
@@ -15,7 +16,7 @@ pub(crate) use list::list_page;
 use crate::tool::Tool;
 
 /// The order is stable, so that clients can cache the prompts that contain this list.
-pub(crate) static TOOLS: [Tool; 9] = [
+pub(crate) static TOOLS: [Tool; 10] = [
     solve::TOOL,
     verify::TOOL,
     analyze::TOOL,
@@ -23,6 +24,7 @@ pub(crate) static TOOLS: [Tool; 9] = [
     read::TOOL,
     what_if::TOOL,
     sensitivities::TOOL,
+    alarms::TOOL,
     list::TOOL,
     delete::TOOL,
 ];

@@ -36,6 +36,7 @@ static LISTED: &[Endpoint] = &[
     system::GET_SYSTEM,
     system::REPLACE_SYSTEM,
     inputs::GET_INPUTS,
+    alarms::GET_ALARMS,
     outputs::GET_OUTPUTS,
     outputs::REPLACE_OUTPUTS,
     block_solve::SOLVE_BLOCK,

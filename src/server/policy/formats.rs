@@ -55,16 +55,19 @@ pub enum Feature {
     /// Declared inputs and `min_reporters`. A node also needs it to serve a caller that is limited to
     /// reports or to given sessions, but that stores nothing, and so does not raise the format.
     Inputs,
+    /// The options and the list of alarms. A session logs its alarms without it, because a node that
+    /// drops that log harms no client that has yet to read it.
+    Alarms,
 }
 
 impl Feature {
-    pub const ALL: [Self; 2] = [Self::Networks, Self::Inputs];
+    pub const ALL: [Self; 3] = [Self::Networks, Self::Inputs, Self::Alarms];
 
     /// Returns the format from which on every node has the feature.
     pub fn format(self) -> u8 {
         match self {
             Self::Networks => 17,
-            Self::Inputs => 18,
+            Self::Inputs | Self::Alarms => 18,
         }
     }
 
@@ -73,6 +76,7 @@ impl Feature {
         match self {
             Self::Networks => "networks",
             Self::Inputs => "inputs",
+            Self::Alarms => "alarms",
         }
     }
 }

@@ -46,12 +46,13 @@ pub enum Invariant {
     OutputsAreCorrect,
     WhatIfsAreCorrect,
     WatchesAreCurrent,
+    AlarmsAreExact,
     FeaturesWaitForUpgrades,
     ExpectationsAreMet,
 }
 
 impl Invariant {
-    pub const ALL: [Self; 41] = [
+    pub const ALL: [Self; 42] = [
         Self::AcknowledgedUpdatesSurvive,
         Self::PendingUpdatesPersist,
         Self::LossReportsAreTrue,
@@ -91,6 +92,7 @@ impl Invariant {
         Self::OutputsAreCorrect,
         Self::WhatIfsAreCorrect,
         Self::WatchesAreCurrent,
+        Self::AlarmsAreExact,
         Self::FeaturesWaitForUpgrades,
         Self::ExpectationsAreMet,
     ];
@@ -138,6 +140,7 @@ impl Invariant {
             Self::OutputsAreCorrect => "outputs-are-correct",
             Self::WhatIfsAreCorrect => "what-ifs-are-correct",
             Self::WatchesAreCurrent => "watches-are-current",
+            Self::AlarmsAreExact => "alarms-are-exact",
             Self::FeaturesWaitForUpgrades => "features-wait-for-upgrades",
             Self::ExpectationsAreMet => "expectations-are-met",
         }
@@ -278,6 +281,10 @@ impl Invariant {
             Self::WatchesAreCurrent => {
                 "A watch reports only true values and states, and reports the current ones soon \
                  after updates and faults stop."
+            }
+            Self::AlarmsAreExact => {
+                "Every change of an output's state in any durable version is exactly one alarm. Alarms \
+                 are numbered without gaps, and never change once a client has read them."
             }
             Self::FeaturesWaitForUpgrades => {
                 "No node holds a lease while the store has a session with a feature that its version \

@@ -5,6 +5,7 @@
 
 pub mod access_file;
 pub mod agents;
+pub mod alarms;
 pub mod costs;
 pub mod feeds;
 pub mod json;

@@ -132,10 +132,16 @@ pub enum SeededBug {
     OverlooksDeadAgents,
     /// A restored session counts the time for which it had no owner toward its agents' silence.
     CountsDowntimeAsSilence,
+    /// Updates that arrive together are solved together, although the session has limits.
+    ChecksOnlyLatest,
+    /// The records of updates lack their alarms.
+    StoresNoAlarms,
+    /// A restored session has its alarms, but not the states that they have led to.
+    ForgetsAlarmStates,
 }
 
 impl SeededBug {
-    pub const ALL: [Self; 57] = [
+    pub const ALL: [Self; 60] = [
         Self::AcknowledgesTooEarly,
         Self::PersistsTooLate,
         Self::SkipsDeduplication,
@@ -193,5 +199,8 @@ impl SeededBug {
         Self::HidesDoubtfulInputs,
         Self::OverlooksDeadAgents,
         Self::CountsDowntimeAsSilence,
+        Self::ChecksOnlyLatest,
+        Self::StoresNoAlarms,
+        Self::ForgetsAlarmStates,
     ];
 }

@@ -203,6 +203,8 @@ pub enum Timer {
     StoreRetry,
     /// The check for silent agents is due. It arrives as [`Input::ExpiryCheck`].
     AgentExpiry,
+    /// A new state has lasted long enough to become an alarm.
+    AlarmDelay,
 }
 
 /// Residual norms of published states, for drift detection.

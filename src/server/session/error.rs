@@ -57,6 +57,8 @@ pub enum NodeError {
          running, retry when its setup has finished; if it has ended, open a new session"
     )]
     NoSolution,
+    #[error("there is no alarm {after}: the session has had {last_id}")]
+    UnknownAlarm { after: u64, last_id: u64 },
     /// The solver failed, for example because a factorization does not fit in memory.
     #[error("{detail}")]
     Solver { kind: ProblemKind, detail: String },
@@ -300,6 +302,10 @@ impl From<NodeError> for Problem {
                 temporary(Kind::SolutionNotReady, LONG_RETRY)
             }
             Error::Solver { kind, .. } => problem(kind),
+            Error::UnknownAlarm { .. } => problem(Kind::InvalidRequest).with_hint(
+                "the session may have been created again, or restored from a backup; read its \
+                 alarms from the start",
+            ),
             Error::NotCertified => problem(Kind::NotCertified).with_hint(
                 "create the session with `swarm_enabled`, and start every node with \
                  `--validators`, including the `owner` shown in the session's status",

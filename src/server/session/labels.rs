@@ -207,7 +207,7 @@ pub(crate) fn of_effect(effect: &Effect) -> Option<(Role, Role, Label)> {
         Effect::Persist { ticket, record } => {
             let contents = match record {
                 StoreWrite::Checkpoint(_) => "checkpoint".to_owned(),
-                StoreWrite::Updates(list, _) => updates(list.len()),
+                StoreWrite::Updates(logged) => updates(logged.updates.len()),
                 StoreWrite::Close(_) => "close marker".to_owned(),
             };
             (Role::Store, new("Persist").detail(format!("write {ticket}, {contents}")))

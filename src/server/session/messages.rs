@@ -23,10 +23,10 @@ use weir_policy::residuals::{Observation, ResidualHistory};
 use weir_policy::session_memory::{MemoryAccount, MemoryDemand, MemoryDenial};
 use weir_policy::stored_bytes::StoredBytes;
 use weir_policy::tenant_quota::QuotaError;
-use weir_protocol::feeds::FeedCursor;
+use weir_protocol::alarms::AlarmLog;
 use weir_protocol::problem::warning::Warning;
 use weir_protocol::status::SessionStatus;
-use weir_protocol::storage::record::{Checkpoint, CloseMarker, SessionRecord, UpdateRecord};
+use weir_protocol::storage::record::{Checkpoint, CloseMarker, LoggedUpdates, SessionRecord};
 use weir_protocol::stream::follow::Follow;
 use weir_protocol::stream::frame::{ConvergenceSignal, EndReason};
 use weir_protocol::stream::options::StreamOptions;
@@ -70,6 +70,7 @@ pub struct RestoredState {
     pub epochs: EpochHistory,
     pub accepted: IdempotencyTable,
     pub reports: Reports,
+    pub alarms: AlarmLog,
     /// The sequence number that precedes the first frame of this epoch.
     pub initial_sequence: FrameSequence,
     /// Sequence number of the last frame, if the previous epoch ended cleanly. Subscribers can then
@@ -111,6 +112,7 @@ impl StaleSince {
 pub struct ImportedState {
     pub accepted: IdempotencyTable,
     pub reports: Reports,
+    pub alarms: AlarmLog,
 }
 
 /// SessionDirectory → session factory: everything needed to create a session.
@@ -406,9 +408,8 @@ pub enum StoreWrite {
     /// A full copy of the session's system, `x` and options, which replaces all of its earlier
     /// records in the store.
     Checkpoint(Box<SessionRecord>),
-    /// Accepted updates to append to the session's stored log, followed by its positions in all
-    /// feeds if any of them moved.
-    Updates(Vec<UpdateRecord>, Vec<FeedCursor>),
+    /// Accepted updates and new alarms to append to the session's stored log.
+    Updates(LoggedUpdates),
     /// A marker that the session stopped cleanly.
     Close(CloseMarker),
 }

@@ -8,7 +8,6 @@
 use weir_policy::durability;
 use weir_policy::ids::{FrameSequence, SessionId, SystemVersion};
 use weir_policy::reports::VotingRules;
-use weir_protocol::feeds::FeedCursor;
 use weir_protocol::problem::warning::Warning;
 use weir_protocol::storage::record::{
     Checkpoint, CloseMarker, RecordError, SessionRecord, UpdateRecord, close_marker_from_bytes,
@@ -88,6 +87,7 @@ pub fn restore(
         stream,
         mut epochs,
         checkpoint,
+        alarms,
         ..
     } = record;
     let Checkpoint {
@@ -139,6 +139,7 @@ pub fn restore(
         epochs,
         accepted,
         reports,
+        alarms,
         initial_sequence: FrameSequence(initial_sequence),
         final_sequence: close_marker.map(|marker| marker.last_frame),
         unused_time: close_marker.and_then(|marker| marker.unused_time).unwrap_or_default(),
@@ -181,8 +182,7 @@ pub fn replay_records(
     let update_records = stored.updates.len() - usize::from(close_marker.is_some());
     let updates = &stored.updates[..update_records];
 
-    let updates =
-        decode_updates(session, record.checkpoint.version, updates, &mut record.stream.feeds)?;
+    let updates = decode_updates(&mut record, updates)?;
     let has_updates = !updates.is_empty();
     if has_updates {
         record.checkpoint =
@@ -252,25 +252,24 @@ pub fn import(
         .and_then(|prepared| prepared.with_network(network))
         .map_err(|error| RecoveryError::Solver(error.to_string()))?;
     prepared.solver.set_rounding_errors(&rounding);
-    Ok((prepared, Box::new(ImportedState { accepted, reports })))
+    Ok((prepared, Box::new(ImportedState { accepted, reports, alarms: record.alarms })))
 }
 
-/// Decodes the updates that follow `version` and checks that none is missing. Sets `cursors` to the
-/// last recorded feed cursors.
+/// Decodes the updates that follow the checkpoint of `session`, and checks that none is missing. Brings
+/// its feed cursors and alarms up to date.
 fn decode_updates(
-    session: SessionId,
-    version: SystemVersion,
+    session: &mut SessionRecord,
     records: &[Vec<u8>],
-    cursors: &mut Vec<FeedCursor>,
 ) -> Result<Vec<UpdateRecord>, RecoveryError> {
     let mut updates = Vec::new();
-    let mut after = version.0;
+    let mut after = session.checkpoint.version.0;
     for (index, record) in records.iter().enumerate() {
-        let logged = updates_from_bytes(session, record)
+        let logged = updates_from_bytes(session.session, record)
             .map_err(|error| RecoveryError::Updates { index, error })?;
         if !logged.cursors.is_empty() {
-            *cursors = logged.cursors;
+            session.stream.feeds = logged.cursors;
         }
+        session.alarms.replay(logged.alarms);
         for update in logged.updates {
             let next = update.version.0;
             if after.checked_add(1) != Some(next) {

@@ -9,6 +9,7 @@ use weir_policy::ids::FrameSequence;
 use weir_policy::reports::Reports;
 use weir_policy::reports::membership::Interruptions;
 use weir_policy::verification::RowFaults;
+use weir_protocol::alarms::{AlarmLog, CheckedVersions};
 use weir_protocol::stream::frame::FrameBody;
 use weir_protocol::values::timestamp::Timestamp;
 use weir_runtime::environment::Environment;
@@ -43,6 +44,13 @@ impl SeededBugs {
         let Some(bug) = self.bug else { return };
         match (&mut seed.restored, bug) {
             (_, SeededBug::IgnoresQuorum) => seed.stream.min_reporters = Some(1),
+            (_, SeededBug::ChecksOnlyLatest) => {
+                seed.stream.alarms.versions = CheckedVersions::Latest
+            }
+            (Some(restored), SeededBug::ForgetsAlarmStates) => {
+                let recent = restored.alarms.recent().clone();
+                restored.alarms = AlarmLog::from_parts(recent, Default::default(), false);
+            }
             (Some(restored), SeededBug::ForgetsFleet | SeededBug::ForgetsInputTimes) => {
                 restored.reports = corrupt_reports(&restored.reports, bug);
             }
@@ -135,6 +143,12 @@ impl SeededBugs {
                     SeededBug::AcknowledgesTooEarly,
                 ) => {
                     self.premature.push(Input::PersistDone { ticket: *ticket, result: Ok(()) });
+                }
+                (
+                    Effect::Persist { record: StoreWrite::Updates(logged), .. },
+                    SeededBug::StoresNoAlarms,
+                ) => {
+                    logged.alarms.alarms.clear();
                 }
                 (Effect::Publish { frames, .. }, _) => {
                     for frame in frames {

@@ -89,6 +89,7 @@ fn is_retained(body: &FrameBody) -> bool {
         FrameBody::Solution(_)
         | FrameBody::Snapshot(_)
         | FrameBody::Outputs(_)
+        | FrameBody::Alarms(_)
         | FrameBody::Estimates(_)
         | FrameBody::Gap(_)
         | FrameBody::IterationUpdate(_)

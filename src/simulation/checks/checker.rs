@@ -64,7 +64,7 @@ impl SequenceChecker {
             self.last = self.last.max(number);
             return None;
         }
-        if let FrameBody::Outputs(_) | FrameBody::Estimates(_) = frame.body {
+        if let FrameBody::Outputs(_) | FrameBody::Alarms(_) | FrameBody::Estimates(_) = frame.body {
             let detail = || format!("an unnumbered frame has number {number} after {}", self.last);
             return (number != self.last).then(|| (Invariant::FramesAreNumbered, detail()));
         }

@@ -34,7 +34,7 @@ pub enum SystemPlan {
     /// A cyclic system.
     Cycle { unknowns: usize },
     /// A network of 6 to 60 buses with offsets, limits and bridges. Its client sends `costs` as
-    /// storms of `burst` outages and other changes, and checks watches and queries. It can have
+    /// storms of `burst` outages and other changes, and checks watches, alarms and queries. It can have
     /// `inputs` instead.
     Network { buses: usize },
     /// The DC model of the IEEE 118-bus power grid, with 117 unknowns. It is built in.

@@ -48,6 +48,7 @@ pub(crate) fn describe(frame: &Frame) -> String {
         FrameBody::Estimates(estimates) => {
             counted(estimates.indices.len() as u64, "entry", "entries")
         }
+        FrameBody::Alarms(list) => counted(list.alarms.len() as u64, "alarm", "alarms"),
         FrameBody::Outputs(watched) => {
             let outputs = watched.outputs.iter();
             let states =

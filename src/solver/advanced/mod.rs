@@ -37,7 +37,7 @@ pub use crate::error::Diagnosis;
 pub use crate::network::alerts::{Alerts, Observation, WatchRules};
 pub use crate::network::labels::Labels;
 pub use crate::network::names::NoSuggestions;
-pub use crate::network::{Applied, EntryError, ReplayError, RoundingErrors, replay};
+pub use crate::network::{Applied, EntryError, LimitChange, ReplayError, RoundingErrors, replay};
 pub use crate::sparse::assembly::{assemble, matrix_errors};
 pub use crate::sparse::csr::{LinearSystem, MatrixArrays, Rows, SystemError, SystemField};
 #[cfg(feature = "rayon")]

@@ -9,6 +9,7 @@ use crate::api::Solver;
 use crate::driver::{Activity, Mode, NextStep, SetupResult, TrackedBounds};
 use crate::entries::{Deadline, EntryOptions, Estimates, LiveEntrySolver, PushWorkspace, estimate};
 use crate::error::Error;
+use crate::network::alerts::Alerts;
 use crate::network::outputs::{OutputSelection, OutputValue};
 use crate::network::{RoundingErrors, resolve_additions};
 use crate::sparse::csr::{CsrMatrix, LinearSystem};
@@ -172,6 +173,13 @@ pub trait SolverExt: Sized {
         max_bytes: u64,
     ) -> Result<Vec<OutputValue>, Error>;
 
+    /// Returns the outputs with a limit that are not within it, or that have one of `alerts`.
+    /// O(n + edges).
+    ///
+    /// It reads only the current `x`. For an output that this leaves uncertain, [`Solver::outputs`] may
+    /// find a smaller bound.
+    fn screen_limits(&mut self, alerts: &Alerts) -> Vec<OutputValue>;
+
     /// Returns what the solver asserts about its `x`, and a function that recomputes the residual
     /// of one row from the stored system, independently of any cached value. The function panics
     /// for a row that is out of range.
@@ -281,6 +289,7 @@ impl SolverExt for Solver {
         SolverState {
             mode: driver.mode(),
             is_live,
+            has_failed: driver.failure().is_some(),
             settlement: driver.settlement().filter(|_| is_live),
             consecutive_iterations: driver.consecutive_iterations(),
             b_norm: driver.b_norm(),
@@ -314,6 +323,10 @@ impl SolverExt for Solver {
         max_bytes: u64,
     ) -> Result<Vec<OutputValue>, Error> {
         self.read_outputs(selection, max_bytes)
+    }
+
+    fn screen_limits(&mut self, alerts: &Alerts) -> Vec<OutputValue> {
+        self.outputs_of_concern(alerts)
     }
 
     fn show_progress(&mut self) -> bool {

@@ -15,6 +15,8 @@ pub struct SolverState {
     pub mode: Mode,
     /// Whether the solver has left its cold solve and keeps `x` solved as updates arrive.
     pub is_live: bool,
+    /// Whether the solver has given up on the current system.
+    pub has_failed: bool,
     /// The latest version of the system that `x` is known to solve. `None` before the solver is
     /// live.
     pub settlement: Option<Settlement>,

@@ -1,11 +1,14 @@
 //! The methods of [`Solver`] for networks, outputs and what-if queries.
 
+use std::collections::BTreeSet;
+
 use crate::accuracy::rounding::mul_up;
 use crate::api::Solver;
 use crate::error::{Error, ErrorKind};
+use crate::network::alerts::Alerts;
 use crate::network::edges::Edges;
 use crate::network::islands::Islands;
-use crate::network::outputs::{Errors, OutputSelection, OutputValue, Reading};
+use crate::network::outputs::{Errors, LimitState, OutputSelection, OutputValue, Reading};
 use crate::network::{Applied, Changes, Network, apply_update, check_length};
 use crate::sparse::csr::CsrMatrix;
 use crate::types::error_bound::{BoundKind, ErrorBound};
@@ -94,30 +97,76 @@ impl Solver {
         selection: &OutputSelection,
         max_bytes: u64,
     ) -> Result<Vec<OutputValue>, Error> {
-        let empty = Network::empty(self.order());
-        let changes = &Changes::default();
-        let indices = self.network().unwrap_or(&empty).select(selection)?;
-        let edges = self.network().and_then(|network| network.edges.as_ref());
-        let islands = &edges.map(|edges| Islands::find(edges, changes)).unwrap_or_default();
-
-        // Without negative weights, the residual alone proves a bound on every flow.
-        let has_edges = edges.is_some();
-        let are_flows_provable = edges.is_some_and(|edges| edges.negative_count() == 0);
-        let bound = if are_flows_provable { ErrorBound::NONE } else { self.error_bound() };
-
-        let wants_better_bounds = !are_flows_provable
-            && self.is_settled()
-            && (self.driver.last_factor().is_some() || !bound.is_tight());
-        let has_islands = !islands.groups.is_empty();
-        if has_edges && (has_islands || wants_better_bounds || self.driver.failure().is_some()) {
+        let indices = self.network().unwrap_or(&Network::empty(self.order())).select(selection)?;
+        let islands = self.islands();
+        if self.has_better_outputs_in_factor(&islands) {
             match self.what_if_within(max_bytes) {
                 Ok(what_if) => return what_if.base(selection),
                 Err(error) if error.kind() == ErrorKind::Cancelled => return Err(error),
-                // The bounds below hold for any `x`.
+                // The bounds of a reading hold for any `x`.
                 Err(_) => {}
             }
         }
 
+        let describe =
+            |reading: &Reading<'_>| indices.iter().map(|&index| reading.value(index)).collect();
+        Ok(self.read_iterate(&indices, &islands, describe))
+    }
+
+    /// Implements [`SolverExt::screen_limits`](crate::advanced::SolverExt::screen_limits).
+    pub(crate) fn outputs_of_concern(&mut self, alerts: &Alerts) -> Vec<OutputValue> {
+        let Some(network) = self.network() else { return vec![] };
+        let limited = network.limited_outputs();
+        let alerted =
+            BTreeSet::from_iter(alerts.names().filter_map(|name| network.find_output(name)));
+
+        let describe = |reading: &Reading<'_>| {
+            let is_of_concern = |index: &usize| {
+                reading.state(*index) != LimitState::Within || alerted.contains(index)
+            };
+            limited
+                .iter()
+                .copied()
+                .filter(is_of_concern)
+                .map(|index| reading.value(index))
+                .collect()
+        };
+        self.read_iterate(&limited, &self.islands(), describe)
+    }
+
+    fn edges(&self) -> Option<&Edges> {
+        self.network()?.edges.as_ref()
+    }
+
+    fn islands(&self) -> Islands {
+        self.edges().map(|edges| Islands::find(edges, &Changes::default())).unwrap_or_default()
+    }
+
+    /// Returns whether the residual alone proves a bound on every flow, as it does without negative weights.
+    fn are_flows_provable(&self) -> bool {
+        self.edges().is_some_and(|edges| edges.negative_count() == 0)
+    }
+
+    /// Returns whether the outputs should come from the factorization of a snapshot, instead of from `x`.
+    fn has_better_outputs_in_factor(&mut self, islands: &Islands) -> bool {
+        if self.edges().is_none() {
+            return false;
+        }
+        let wants_better_bounds = !self.are_flows_provable()
+            && self.is_settled()
+            && (self.driver.last_factor().is_some() || !self.error_bound().is_tight());
+        wants_better_bounds || !islands.groups.is_empty() || self.driver.failure().is_some()
+    }
+
+    /// Calls `read` with the current `x`, and with bounds that hold for the outputs with these `indices`.
+    fn read_iterate<T>(
+        &mut self,
+        indices: &[usize],
+        islands: &Islands,
+        read: impl FnOnce(&Reading<'_>) -> T,
+    ) -> T {
+        let are_flows_provable = self.are_flows_provable();
+        let bound = if are_flows_provable { ErrorBound::NONE } else { self.error_bound() };
         let is_reliable = self.is_settled() || bound.kind == BoundKind::Proven;
         let ErrorBound { kind, absolute, .. } = if is_reliable { bound } else { ErrorBound::NONE };
         let mut errors =
@@ -128,8 +177,7 @@ impl Solver {
         x.push(0.0);
 
         // The solver's bound refers to `A`, whose sums of weights are rounded. These refer to the edges.
-        let network = self.network().unwrap_or(&empty);
-        if let Some(edges) = &network.edges {
+        if let Some(edges) = self.edges() {
             let residual = flow_residual_bound(edges, islands, &x);
             let x_error = || mul_up(edges.max_resistance(), residual);
             if are_flows_provable {
@@ -143,8 +191,10 @@ impl Solver {
             }
         }
 
-        let reading = Reading { network, changes, islands, x: &|node| x[node as usize], errors };
-        Ok(indices.into_iter().map(|index| reading.value(index)).collect())
+        let empty = Network::empty(self.order());
+        let network = self.network().unwrap_or(&empty);
+        let changes = &Changes::default();
+        read(&Reading { network, changes, islands, x: &|node| x[node as usize], errors })
     }
 
     /// Returns a snapshot of the current system for what-if and sensitivity queries. Later updates

@@ -29,6 +29,12 @@ pub struct Observation {
     pub has_changed: bool,
 }
 
+impl From<BTreeMap<String, LimitState>> for Alerts {
+    fn from(states: BTreeMap<String, LimitState>) -> Self {
+        Self(states)
+    }
+}
+
 impl Alerts {
     /// Records the states of `values`, and returns what to report. The alert of an output that is
     /// missing from `values` ends. O(m log m) for m outputs.
@@ -56,6 +62,17 @@ impl Alerts {
             outputs.extend(unseen.into_keys().map(OutputValue::cleared));
         }
         Observation { outputs, has_changed }
+    }
+
+    /// Records the state of one output, and leaves the others as they are. Returns the output with its
+    /// state after hysteresis, if that has changed.
+    pub fn observe_one(&mut self, output: OutputValue, dead_band: f64) -> Option<OutputValue> {
+        let before = self.0.remove(&output.name).unwrap_or(LimitState::Within);
+        let state = output.state_after(before, dead_band);
+        if state != LimitState::Within {
+            self.0.insert(output.name.clone(), state);
+        }
+        (state != before).then_some(OutputValue { state, ..output })
     }
 
     /// Returns whether the output with this name has an alert.

@@ -24,8 +24,8 @@ pub(crate) fn apply_update<'u>(
     let applied = match update {
         Cow::Borrowed(update) => Network::apply(network, update, target)?,
         Cow::Owned(update) => {
-            let Applied { edits, nodes } = Network::apply(network, &update, target)?;
-            Applied { edits: Cow::Owned(edits.into_owned()), nodes }
+            let Applied { edits, nodes, limits } = Network::apply(network, &update, target)?;
+            Applied { edits: Cow::Owned(edits.into_owned()), nodes, limits }
         }
     };
     rounding.commit(&applied.edits, errors);

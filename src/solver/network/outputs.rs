@@ -84,6 +84,15 @@ impl OutputValue {
         Self { state: LimitState::Within, ..describe(name, Limits::default(), None) }
     }
 
+    /// Sets `loading` from the value and the limits.
+    pub fn with_loading(self) -> Self {
+        let loading = self.value.and_then(|value| {
+            let limit = if value < 0.0 { self.min } else { self.max };
+            Some(value / limit?)
+        });
+        Self { loading: loading.filter(|loading| loading.is_finite() && *loading >= 0.0), ..self }
+    }
+
     /// Returns the state with hysteresis: an output whose `previous` state was violated remains so
     /// until it is inside its limits by `dead_band`, in its own units.
     pub fn state_after(&self, previous: LimitState, dead_band: f64) -> LimitState {
@@ -217,6 +226,11 @@ impl Reading<'_> {
         lookup(&self.changes.limits, index as u32).unwrap_or(self.network.limits[index])
     }
 
+    pub(crate) fn state(&self, index: usize) -> LimitState {
+        let state = |estimate: Estimate| estimate.state(self.limits(index));
+        self.output(index).map_or(LimitState::Undetermined, state)
+    }
+
     pub(crate) fn value(&self, index: usize) -> OutputValue {
         describe(self.network.output_name(index).to_owned(), self.limits(index), self.output(index))
     }
@@ -239,33 +253,31 @@ fn describe(name: String, limits: Limits, estimate: Option<Estimate>) -> OutputV
     let Limits { min, max } = limits;
     // Adding 0 turns −0 into 0.
     let value = estimate.map(|estimate| estimate.value + 0.0);
-    let loading = value.and_then(|value| {
-        let limit = if value < 0.0 { min } else { max };
-        Some(value / limit?)
-    });
-
-    OutputValue {
+    let output = OutputValue {
         name,
         value,
         error_bound: estimate.map_or(f64::INFINITY, |estimate| estimate.bound),
         error_bound_kind: estimate.map_or(BoundKind::None, |estimate| estimate.kind),
         min,
         max,
-        loading: loading.filter(|loading| loading.is_finite() && *loading >= 0.0),
+        loading: None,
         state: estimate.map_or(LimitState::Undetermined, |estimate| estimate.state(limits)),
         base: None,
-    }
+    };
+    output.with_loading()
 }
 
 impl Network {
+    /// Returns the indices of the outputs that have a limit.
+    pub(crate) fn limited_outputs(&self) -> Vec<usize> {
+        (0..self.output_count()).filter(|&index| self.limits[index].is_set()).collect()
+    }
+
     /// Returns the indices of the selected outputs.
     pub(crate) fn select(&self, selection: &OutputSelection) -> Result<Vec<usize>, NetworkError> {
-        let all = 0..self.output_count();
         match selection {
-            OutputSelection::All => Ok(all.collect()),
-            OutputSelection::Limited => {
-                Ok(all.filter(|&index| self.limits[index].is_set()).collect())
-            }
+            OutputSelection::All => Ok((0..self.output_count()).collect()),
+            OutputSelection::Limited => Ok(self.limited_outputs()),
             OutputSelection::Listed(ids) => {
                 let indices = resolve_all(ids, |id| self.output(id))?;
                 // Only repeated names can exceed this, and they would make a short query expensive.

@@ -11,6 +11,7 @@ use std::sync::Arc;
 
 use super::edges::{Edges, lookup};
 use super::inputs::Place;
+use super::limit_changes::{EarlierLimits, LimitChange};
 use super::structure::Journal;
 use super::target::Target;
 use super::{Changes, Network, PlainOutputs, check_limits, check_value};
@@ -26,6 +27,8 @@ pub struct Applied<'u> {
     pub edits: Cow<'u, Update>,
     /// The positions that have gained or lost their node, in ascending order.
     pub nodes: Vec<u32>,
+    /// The limits that it has set, changed or removed, by name. Those of new outputs are not listed.
+    pub limits: Vec<LimitChange>,
 }
 
 /// What a validated update changes in the network itself, apart from its structure.
@@ -49,7 +52,7 @@ impl Network {
         let is_new = network.is_none();
         if is_new && update.network_edits().is_none() {
             target.apply(update, order).map_err(Diagnosis::Update)?;
-            return Ok(Applied { edits: Cow::Borrowed(update), nodes: vec![] });
+            return Ok(Applied { edits: Cow::Borrowed(update), nodes: vec![], limits: vec![] });
         }
 
         let updated = network.get_or_insert_with(|| Self::empty(order));
@@ -101,8 +104,26 @@ impl Network {
         };
 
         target.apply(&edits, self.order).map_err(Diagnosis::Update)?;
+        let earlier_limits = self.limits_before(&plan, journal);
         self.commit(plan);
-        Ok(Applied { edits, nodes })
+        Ok(Applied { edits, nodes, limits: self.changes_since(earlier_limits) })
+    }
+
+    /// Returns the limits that `journal` has removed, and those that `plan` may change.
+    fn limits_before(&self, plan: &Plan, journal: &Journal) -> EarlierLimits {
+        let mut earlier = EarlierLimits::new();
+        let mut kept_outputs = self.output_count();
+        if plan.outputs.is_some() {
+            kept_outputs = self.edge_count();
+            earlier.extend(self.named_limits(kept_outputs..self.output_count()));
+        }
+        for &(index, _) in plan.limits.iter().filter(|(index, _)| *index < kept_outputs) {
+            earlier.insert(self.output_name(index).to_owned(), self.limits[index]);
+        }
+
+        // These come last, because a new edge can have the name of a removed one.
+        earlier.extend(journal.taken_limits());
+        earlier
     }
 
     /// Validates the edits of outputs and limits.

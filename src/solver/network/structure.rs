@@ -74,6 +74,12 @@ impl Journal {
         self.edges.put.iter().map(|(_, record)| record.name.as_str())
     }
 
+    /// Returns the limits that the [`taken_edges`](Self::taken_edges) had, with their names.
+    pub(crate) fn taken_limits(&self) -> impl Iterator<Item = (String, Limits)> {
+        let limited = self.edges.put.iter().filter(|(_, record)| record.limits.is_set());
+        limited.map(|(_, record)| (record.name.clone(), record.limits))
+    }
+
     /// Returns the pairs of nodes whose entries of `A` may have changed.
     pub(crate) fn pairs(&self, topology: &Topology) -> Vec<[u32; 2]> {
         let ground = topology.end(NO_NODE);

@@ -333,6 +333,16 @@ impl NetworkEdits {
         &self.structure.remove_nodes
     }
 
+    /// Returns whether the edits give a limit to any edge or output, new or existing.
+    pub fn sets_limits(&self) -> bool {
+        let sets_limit = |edit: &OutputEdit| match edit {
+            OutputEdit::Replace(outputs) => outputs.iter().any(|output| output.limits.is_set()),
+            OutputEdit::Limits(_, limits) => limits.is_set(),
+        };
+        self.outputs.iter().any(sets_limit)
+            || self.structure.add_edges.iter().any(|edge| edge.limits.is_set())
+    }
+
     /// Estimates the memory for the new labels, inputs, outputs and edges, with the entries of the edges.
     pub fn added_bytes(&self) -> u64 {
         let labels = self.added_nodes().iter().map(String::len);

@@ -38,6 +38,7 @@ sessions:
     system: { kind: diagonally_dominant, unknowns: 40, nonzeros: 160 }
     method: jacobi
 ";
+const NETWORKS: &str = include_str!("../../../scenarios/randomized/networks.yaml");
 const LOW_MEMORY: &str = include_str!("../../../scenarios/sessions/low_memory.yaml");
 const SLOW_READERS: &str = include_str!("../../../scenarios/sessions/slow_readers.yaml");
 const NO_FAULTS: &str = include_str!("../../../scenarios/sessions/no_faults.yaml");
@@ -153,7 +154,7 @@ seeded_bugs! {
     continues_alone: ContinuesAlone breaks MinoritiesAreSilent in LONE_NODE at 1;
     mislabels_outputs: MislabelsOutputs breaks OutputsAreCorrect in NETWORK at 2;
     mislabels_system: MislabelsSystem breaks WhatIfsAreCorrect in NETWORK at 1;
-    watch_ignores_errors: WatchIgnoresErrors breaks WatchesAreCurrent in NETWORK at 6;
+    watch_ignores_errors: WatchIgnoresErrors breaks WatchesAreCurrent in NETWORK at 19;
     ends_restored_session: EndsRestoredSession breaks AcknowledgedUpdatesSurvive in REUSED_NAMES at 1;
     authority_ignores_replicas: AuthorityIgnoresReplicas breaks NamesAreStable in ZONE_FAILURES at 8;
     ignores_window: IgnoresWindow breaks QueuesAreBounded in BACKPRESSURE at 1;
@@ -167,6 +168,9 @@ seeded_bugs! {
     hides_doubtful_inputs: HidesDoubtfulInputs breaks DoubtfulInputsAreCounted in METERS at 4;
     overlooks_dead_agents: OverlooksDeadAgents breaks OnlyDeadAgentsFallSilent in METERS at 1;
     counts_downtime_as_silence: CountsDowntimeAsSilence breaks OnlyDeadAgentsFallSilent in METERS at 1;
+    checks_only_latest: ChecksOnlyLatest breaks AlarmsAreExact in NETWORK at 1;
+    stores_no_alarms: StoresNoAlarms breaks AlarmsAreExact in NETWORKS at 1;
+    forgets_alarm_states: ForgetsAlarmStates breaks AlarmsAreExact in NETWORKS at 1;
 }
 
 /// Tries `known_seed` first. If a change to the simulated code has moved the failure, searches for

@@ -106,8 +106,12 @@ fn networks_are_watched_and_queried_correctly_during_evictions_and_failovers() {
         }
     }
 
-    let required =
-        [Invariant::OutputsAreCorrect, Invariant::WhatIfsAreCorrect, Invariant::WatchesAreCurrent];
+    let required = [
+        Invariant::OutputsAreCorrect,
+        Invariant::WhatIfsAreCorrect,
+        Invariant::WatchesAreCurrent,
+        Invariant::AlarmsAreExact,
+    ];
     assert!(checked.is_superset(&required.into()));
     assert!(states.is_superset(&["within", "violated", "undetermined"].into()), "{states:?}");
     assert!(evictions > 0);

@@ -6,6 +6,7 @@ use weir_policy::correction::{Cause, DriftKind};
 use weir_policy::ids::{FrameSequence, ProbeId, SessionId, SystemVersion};
 use weir_policy::reports::membership::AgentState;
 use weir_policy::verification::Verdict;
+use weir_protocol::alarms::{self, Alarm, AlarmList};
 use weir_protocol::problem::ProblemKind;
 use weir_protocol::problem::warning::Warning;
 use weir_protocol::stream::frame::{
@@ -142,6 +143,7 @@ pub(super) fn outputs() -> WatchedOutputs {
     WatchedOutputs {
         memory: None,
         doubtful_inputs: 2,
+        missed_changes: true,
         outputs: vec![OutputValue {
             name: "L2".to_owned(),
             value: Some(1.0),
@@ -154,6 +156,15 @@ pub(super) fn outputs() -> WatchedOutputs {
             base: None,
         }],
     }
+}
+
+fn alarms() -> AlarmList {
+    let time = Timestamp { unix_microseconds: 1_758_310_011_605_000 };
+    let cause =
+        alarms::Cause { version: SystemVersion(40), time, source: Some("rtu-4".to_owned()) };
+    let alarm = Alarm { id: 813, ..Alarm::of_state(outputs().outputs.remove(0), cause) };
+    let checked_version = Some(SystemVersion(41));
+    AlarmList { alarms: vec![alarm.into()], missed: 0, last_id: 813, checked_version }
 }
 
 /// Returns a typical frame of every type.
@@ -271,6 +282,7 @@ fn bodies() -> Vec<FrameBody> {
         }),
         FrameBody::Estimates(Box::new([(3, 0.25, 1e-6)].into_iter().collect())),
         FrameBody::Outputs(outputs()),
+        FrameBody::Alarms(alarms()),
     ]
 }
 

@@ -1,6 +1,7 @@
 //! Servers, clients and requests for the tests of the HTTP API.
 
 pub(crate) mod access;
+pub(crate) mod alarms;
 pub(crate) mod backup;
 pub(crate) mod client;
 pub(crate) mod connections;

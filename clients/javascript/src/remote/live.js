@@ -9,6 +9,7 @@ import {
   decodeNetwork,
   decodeSensitivities,
   hasEdgesError,
+  toAlarmQuery,
   toInputQuery,
   toOutputQuery,
   toSensitivityQuery,
@@ -16,6 +17,7 @@ import {
   toWhatIf,
 } from '../network.js';
 import { join, listAgents, removeAgent, sendReport, toInputReport, toReport, toWithdrawal } from './agents.js';
+import { endOfPage, pollAlarmPage, readAlarmPages, takeAlarms } from './alarms.js';
 import { requestCertificate } from './certificates.js';
 import { decodeSystem, readNetworkFields } from './encoding.js';
 import { readInputs, readOutputs, startWhatIf, watchOutputs } from './queries.js';
@@ -181,6 +183,34 @@ export class RemoteLive extends Editable {
   async *watch(options) {
     const query = toWatch(options);
     yield* this.#follow((publish, stop) => watchOutputs(this.#session, query, publish, stop), query.signal);
+  }
+
+  async alarms(options) {
+    const query = toAlarmQuery(options);
+    const pages = await this.#inOrder(() => readAlarmPages(this.#session, query), query.signal);
+    // `onMissed` runs outside the queue, so that it can await other calls.
+    const alarms = [];
+    for (const page of pages) alarms.push(...(await takeAlarms(page, query.onMissed)));
+    return alarms;
+  }
+
+  async *followAlarms(options) {
+    const { after, onMissed, signal } = toAlarmQuery(options);
+    this.#checkOpen();
+    let lastId = after;
+    for (;;) {
+      const page = await this.#untilClosed(stop => pollAlarmPage(this.#session, lastId, stop), signal).catch(error => {
+        if (!this.#isClosed) throw error;
+      });
+      if (!page) return;
+
+      for (const alarm of await takeAlarms(page, onMissed)) {
+        signal?.throwIfAborted();
+        if (this.#isClosed) return;
+        yield alarm;
+      }
+      lastId = endOfPage(lastId, page);
+    }
   }
 
   /** @param {api.RemoteFollowOptions} [options] */

@@ -84,6 +84,8 @@ async function readCleared(session, names, signal) {
   return names.map(name => within.get(name) ?? { name, value: null, error_bound_kind: 'none', state: 'within' });
 }
 
+const newerFrame = (first, second) => (second.system_version > first.system_version ? second : first);
+
 /**
  * Publishes the named outputs, or those whose state differs from the one that the consumer has last taken.
  * @param {Session} session
@@ -93,15 +95,22 @@ export function watchOutputs(session, { names, deadBand }, publish, signal) {
   const taken = new Map();
   const pending = new Map();
   let hasStarted = false;
+  let hasMissedChanges = false;
   let isNewConnection;
 
-  const takeChanges = frame => {
-    const outputs = [...pending.values()];
-    if (hasStarted && !outputs.length) return undefined;
+  const takeChanges = lastFrame => {
+    const changes = [...pending.values()];
+    if (hasStarted && !changes.length && !hasMissedChanges) return undefined;
+    const outputs = changes.map(({ output }) => output);
+    // A resumed stream sends earlier versions after its first frame, so the last frame may be older than these values.
+    const frame = changes.map(change => change.frame).reduce(newerFrame, lastFrame);
+    const result = { ...decodeOutputs({ ...frame, outputs }), ...(hasMissedChanges && { missedChanges: true }) };
+
     hasStarted = true;
+    hasMissedChanges = false;
     pending.clear();
     recordAlerts(taken, outputs);
-    return decodeOutputs({ ...frame, outputs });
+    return result;
   };
 
   const onOutputs = async frame => {
@@ -117,10 +126,12 @@ export function watchOutputs(session, { names, deadBand }, publish, signal) {
     }
 
     recordAlerts(received, outputs);
+    const header = { ...frame, outputs: undefined };
     for (const output of outputs) {
       if (output.state === (taken.get(output.name) ?? 'within')) pending.delete(output.name);
-      else pending.set(output.name, output);
+      else pending.set(output.name, { output, frame: header });
     }
+    if (frame.missed_changes) hasMissedChanges = true;
     publish(() => takeChanges(frame));
   };
 

@@ -2,6 +2,7 @@
 //! frame stream that several of them return. `router.rs` lists them.
 
 pub(super) mod agents;
+pub(super) mod alarms;
 pub(super) mod backup;
 pub(super) mod block_solve;
 mod cancel;

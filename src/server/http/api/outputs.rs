@@ -138,8 +138,11 @@ async fn read_outputs(
         let (outputs, memory) = node.reserved_outputs(session, selection.clone(), None).await?;
         Ok((outputs, memory, slot))
     };
-    let (OutputsResult { system_version, converged, doubtful_inputs, values }, mut memory, slot) =
-        query_solved(access, session, &wait, read, |(outputs, ..)| outputs.converged).await?;
+    let (
+        OutputsResult { system_version, converged, doubtful_inputs, values, .. },
+        mut memory,
+        slot,
+    ) = query_solved(access, session, &wait, read, |(outputs, ..)| outputs.converged).await?;
     access.revalidate().await?;
 
     let encode = move || {

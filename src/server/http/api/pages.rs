@@ -77,6 +77,7 @@ const CLIENT_MODULES: &[(&str, &str)] = &[
     module!("network.js"),
     module!("remote.js"),
     module!("remote/agents.js"),
+    module!("remote/alarms.js"),
     module!("remote/certificates.js"),
     module!("remote/encoding.js"),
     module!("remote/http.js"),

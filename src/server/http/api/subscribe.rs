@@ -57,6 +57,8 @@ struct SubscribeParams {
     #[schemars(length(min = 1))]
     outputs: Option<String>,
     dead_band: Option<DeadBand>,
+    /// Adds `alarms` frames, starting after the alarm with this `id`. 0 starts with the first.
+    alarms_after: Option<u64>,
 }
 
 pub(crate) const SUBSCRIBE: Endpoint = Endpoint {
@@ -103,7 +105,7 @@ fn describe_subscription(operation: Operation<'_>) -> Operation<'_> {
         .response(204, "The session has ended, and no frame was missed")
         .problems(&[InvalidQuery, InvalidRequest, UnknownSession, NotAcceptable, TooManyStreams])
         .problems(&[TooManySessions, InsufficientMemory, SolutionNotReady])
-        .problems(&[UnknownName, NotLive, SessionEnded])
+        .problems(&[UnknownName, NotLive, SessionEnded, UpgradeIncomplete])
 }
 
 /// Documents an OpenAPI operation's 200 response as a stream of session frames, in NDJSON or
@@ -213,8 +215,9 @@ async fn open_stream(
 
     let socket = ClientSocket::default();
     let permit = access.acquire_stream_permit()?;
-    let SubscribeOptions { follow, watch, flush_interval, .. } = options;
+    let SubscribeOptions { follow, watch, alarms_after, flush_interval, .. } = options;
     let frames = access.node.subscribe_with_watch(session, follow, watch, from, &socket).await?;
+    let frames = access.node.add_alarms(frames, session, alarms_after, from, &socket).await?;
     let subscription = FrameSubscription { session, name, frames, format, flush_interval, permit };
     Ok(stream_response(&request, subscription, &access))
 }
@@ -225,6 +228,7 @@ struct SubscribeOptions {
     last_event_id: Option<String>,
     follow: Follow,
     watch: Option<Watch>,
+    alarms_after: Option<u64>,
     flush_interval: Option<Duration>,
 }
 
@@ -245,6 +249,7 @@ fn parse_options(request: &HttpRequest) -> Result<SubscribeOptions, Problem> {
             last_event_id: last_event_id.filter(|id| !id.is_empty()),
             follow: Follow::from_options(follow, params.include_solution.unwrap_or(true)),
             watch: Watch::new(outputs, params.dead_band, findings),
+            alarms_after: params.alarms_after,
             flush_interval: params.flush_interval_ms.map(Duration::from),
         })
     })

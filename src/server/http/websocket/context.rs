@@ -172,13 +172,22 @@ impl SocketContext {
         let access = self.access().at_least(envelope.at_least);
         let subscribed = async {
             self.check_subscription_limit()?;
-            let SubscribeRequest { session: name, from_sequence, follow, watch, warnings } =
-                SubscribeRequest::read(text)?;
+            let SubscribeRequest {
+                session: name,
+                from_sequence,
+                follow,
+                watch,
+                alarms_after,
+                warnings,
+            } = SubscribeRequest::read(text)?;
             let subscribe = async {
                 let node = &access.node;
                 let session = node.resolve(Permission::Read, name).await?;
                 let frames = node
                     .subscribe_with_watch(session, follow, watch, from_sequence, &self.socket)
+                    .await?;
+                let frames = node
+                    .add_alarms(frames, session, alarms_after, from_sequence, &self.socket)
                     .await?;
                 Ok(NewSubscription { name, session, frames, warnings })
             };

@@ -175,7 +175,9 @@ fn initial_checkpoint(
 ) -> Box<Checkpoint> {
     let checkpoint = Checkpoint::from_solver(solver);
     Box::new(match imported.map(|imported| *imported) {
-        Some(ImportedState { accepted, reports }) => Checkpoint { accepted, reports, ..checkpoint },
+        Some(ImportedState { accepted, reports, alarms: _ }) => {
+            Checkpoint { accepted, reports, ..checkpoint }
+        }
         None => checkpoint,
     })
 }

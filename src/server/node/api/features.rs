@@ -23,8 +23,7 @@ impl Node {
         solver: &Solver,
         stream: &StreamOptions,
     ) -> Result<(), NodeError> {
-        let of_options = stream.min_reporters.map(|_| Feature::Inputs);
-        match of_options.or(solver.network().map(feature_of_network)) {
+        match stream.feature().or(solver.network().map(feature_of_network)) {
             Some(feature) => self.use_feature(feature).await,
             None => Ok(()),
         }

@@ -5,7 +5,7 @@ use weir_policy::ids::SessionId;
 use weir_protocol::verification::certification::Freshness;
 use weir_session::error::NodeError;
 use weir_session::query::Query;
-use weir_session::state::{MAX_PENDING_QUERIES, MAX_WAITING_READERS};
+use weir_session::state::{MAX_ALARM_READERS, MAX_PENDING_QUERIES, MAX_WAITING_READERS};
 use weir_swarm::consensus_coordinator as coordinator;
 use weir_swarm::message::SessionRequest;
 
@@ -17,6 +17,7 @@ use crate::api::slots::Slot;
 pub(crate) enum WaitQueue {
     CurrentReads,
     VersionReads,
+    Alarms,
     Queries,
     Certificates,
     Challenges,
@@ -30,6 +31,7 @@ impl WaitQueue {
                 None => (Self::CurrentReads, MAX_WAITING_READERS),
                 Some(_) => (Self::VersionReads, MAX_WAITING_READERS),
             },
+            SessionRequest::Query(Query::Alarms(_)) => (Self::Alarms, MAX_ALARM_READERS),
             SessionRequest::Query(query) if !query.needs_worker() => return None,
             SessionRequest::Query(_)
             | SessionRequest::Verify(_)

@@ -2,11 +2,13 @@
 
 pub(crate) mod admission;
 pub(crate) mod agents;
+mod alarms;
 pub(crate) mod backup;
 pub(crate) mod consistency;
 pub(crate) mod creation;
 pub(crate) mod damage;
 pub(crate) mod features;
+mod forwarder;
 pub(crate) mod link_holders;
 pub(crate) mod lookup;
 pub(crate) mod monitoring;

@@ -90,7 +90,9 @@ impl Node {
             let session = placeholder_session();
             let options = solver.options().clone();
             let epochs = EpochHistory::default();
-            let checkpoint = original_checkpoint(*solver, *imported.unwrap_or_default());
+            let mut imported = *imported.unwrap_or_default();
+            let alarms = std::mem::take(&mut imported.alarms);
+            let checkpoint = original_checkpoint(*solver, imported);
             SessionRecord {
                 session,
                 tenant,
@@ -101,6 +103,7 @@ impl Node {
                 stream,
                 epochs,
                 checkpoint,
+                alarms,
             }
             .to_bytes()
         };
@@ -266,7 +269,7 @@ fn original_checkpoint(mut solver: Solver, imported: ImportedState) -> Checkpoin
     let rounding = solver.rounding_errors().clone();
     let (matrix, b) = solver.into_parts();
     let version = Default::default();
-    let ImportedState { accepted, reports } = imported;
+    let ImportedState { accepted, reports, alarms: _ } = imported;
     Checkpoint { matrix, b, network, rounding, x, version, accepted, reports }
 }
 

@@ -102,6 +102,8 @@ pub struct SubscribeBody {
     /// for their values after each solved state.
     outputs: Option<WatchedField>,
     dead_band: Option<DeadBand>,
+    /// Adds `alarms` frames, starting after the alarm with this `id`. 0 starts with the first.
+    alarms_after: Option<u64>,
 }
 
 #[derive(Deserialize, JsonSchema)]
@@ -165,6 +167,7 @@ pub struct SubscribeRequest {
     pub from_sequence: Option<FrameSequence>,
     pub follow: Follow,
     pub watch: Option<Watch>,
+    pub alarms_after: Option<u64>,
     pub warnings: Vec<Warning>,
 }
 
@@ -181,6 +184,7 @@ impl SubscribeRequest {
                 from_sequence: body.from_sequence.map(FrameSequence),
                 follow: Follow::from_options(follow, body.include_solution.unwrap_or(true)),
                 watch: Watch::new(body.outputs, body.dead_band, findings),
+                alarms_after: body.alarms_after,
                 warnings: findings.take_warnings(),
             })
         })

@@ -13,6 +13,7 @@ use weir_solver::advanced::PartialXLimit;
 use weir_solver::{MethodName, PreconditionerName, Sweep};
 
 use crate::agents::TimeToLive;
+use crate::alarms::{CheckedVersions, MAX_ALARM_DELAY};
 use crate::feeds::{FeedCursor, MAX_FEEDS_PER_SESSION};
 use crate::parse::{Findings, Json, Query};
 use crate::problem::warning::Warning;
@@ -110,6 +111,16 @@ pub struct Options {
     /// can set its own. By default, a median or a trimmed mean needs half of the agents that it last had.
     #[schemars(range(min = 1, max = MAX_AGENTS))]
     pub min_reporters: Option<u32>,
+    /// Which versions a live session with limits checks for alarms.
+    #[schemars(extend("default" = defaults().stream.alarms.versions))]
+    pub alarm_versions: Option<CheckedVersions>,
+    /// How far a violated output must be inside its limits before an alarm reports it as within them,
+    /// in its own units.
+    #[schemars(range(min = 0), extend("default" = 0))]
+    pub alarm_dead_band: Option<f64>,
+    /// How long the new state of an output must last before it becomes an alarm, in milliseconds.
+    #[schemars(range(max = MAX_ALARM_DELAY.as_millis() as u64), extend("default" = 0))]
+    pub alarm_delay_ms: Option<u64>,
     /// Whether the session stays open after it is solved, and accepts updates.
     #[schemars(extend("default" = defaults().stream.live))]
     pub live: Option<bool>,
@@ -204,6 +215,9 @@ impl Options {
         let agent_time_to_live = self.agent_time_to_live_ms.map(Duration::from);
         set(&mut stream.agent_time_to_live, agent_time_to_live.map(Some));
         set(&mut stream.min_reporters, self.min_reporters.map(|count| Some(count as u16)));
+        set(&mut stream.alarms.versions, self.alarm_versions);
+        set(&mut stream.alarms.dead_band, self.alarm_dead_band);
+        set(&mut stream.alarms.delay, self.alarm_delay_ms.map(Duration::from_millis));
         set(&mut stream.swarm_enabled, self.swarm_enabled);
         set(&mut stream.swarm_agreement, self.swarm_agreement.map(Some));
         set(&mut stream.verification_enabled, self.verification_enabled);

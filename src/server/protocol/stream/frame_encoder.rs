@@ -98,6 +98,7 @@ impl FrameEncoder {
             | FrameBody::ConvergenceSignal(_)
             | FrameBody::VerificationResult(_)
             | FrameBody::Gap(_)
+            | FrameBody::Alarms(_)
             | FrameBody::Estimates(_)
             | FrameBody::Restored(_)
             | FrameBody::Durability(_)
@@ -149,6 +150,9 @@ impl Chunk<'_> {
         if watched.doubtful_inputs > 0 {
             self.out.extend(br#","doubtful_inputs":"#);
             write_u64(self.out, watched.doubtful_inputs as u64);
+        }
+        if watched.missed_changes {
+            self.out.extend(br#","missed_changes":true"#);
         }
         self.out.extend(b"}\n");
         Some(())

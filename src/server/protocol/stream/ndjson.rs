@@ -43,6 +43,7 @@ pub fn write_frame(out: &mut Vec<u8>, frame: &Frame) {
             &mut object
         }
         FrameBody::Outputs(watched) => object.fields(watched),
+        FrameBody::Alarms(list) => object.fields(list),
         FrameBody::Estimates(estimates) => object.fields(estimates),
         FrameBody::Gap(gap) => object.fields(gap),
         FrameBody::SystemReplaced(replaced) => object.fields(replaced),

@@ -5,11 +5,13 @@ use std::num::NonZeroU64;
 use std::time::Duration;
 
 use weir_policy::cost_merge::CostAggregation;
+use weir_policy::formats::Feature;
 use weir_policy::ids::SessionName;
 use weir_policy::publish_interval::UpdateEvery;
 use weir_policy::reports::VotingRules;
 use weir_solver::advanced::PartialXLimit;
 
+use crate::alarms::AlarmRules;
 use crate::feeds::FeedCursor;
 use crate::json::{FieldError, FieldErrors};
 use crate::problem::{Problem, ProblemKind};
@@ -53,6 +55,7 @@ pub struct StreamOptions {
     pub agent_time_to_live: Option<Duration>,
     /// The quorum of the inputs that have none of their own.
     pub min_reporters: Option<u16>,
+    pub alarms: AlarmRules,
     /// Whether validators certify the session's solutions. Implies `live`.
     pub swarm_enabled: bool,
     /// Fraction of validators that must confirm a solution for it to be signaled as converged, in
@@ -84,6 +87,7 @@ impl Default for StreamOptions {
             cost_aggregation: None,
             agent_time_to_live: None,
             min_reporters: None,
+            alarms: AlarmRules::default(),
             swarm_enabled: false,
             swarm_agreement: None,
             verification_enabled: true,
@@ -103,6 +107,12 @@ impl StreamOptions {
             time_to_live: self.agent_time_to_live,
             min_reporters: self.min_reporters,
         }
+    }
+
+    /// Returns the newest feature that these options need, if any.
+    pub fn feature(&self) -> Option<Feature> {
+        let of_alarms = (self.alarms != AlarmRules::default()).then_some(Feature::Alarms);
+        of_alarms.or(self.min_reporters.map(|_| Feature::Inputs))
     }
 
     /// Returns the part of `x` that the subscriber that sent these options receives.

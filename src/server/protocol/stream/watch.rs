@@ -33,6 +33,10 @@ pub struct WatchedOutputs {
     /// Number of inputs whose state is not good. Present if there are any.
     #[serde(default, skip_serializing_if = "is_default")]
     pub doubtful_inputs: usize,
+    /// Present if changes of state before this frame may be missing, because the watch has fallen too far
+    /// behind the alarms, or has lacked memory.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub missed_changes: bool,
     /// Released when the socket has written the frame.
     #[serde(skip)]
     pub memory: Option<Arc<Reservation>>,
@@ -40,7 +44,9 @@ pub struct WatchedOutputs {
 
 impl PartialEq for WatchedOutputs {
     fn eq(&self, other: &Self) -> bool {
-        self.outputs == other.outputs && self.doubtful_inputs == other.doubtful_inputs
+        self.outputs == other.outputs
+            && self.doubtful_inputs == other.doubtful_inputs
+            && self.missed_changes == other.missed_changes
     }
 }
 

@@ -3,11 +3,13 @@
 //! A new read is one line in the table below, and one arm in `Solve::run_query`. It then runs in
 //! the first quantum after all earlier updates, and any node of a cluster can serve it.
 
+mod alarms;
 mod inputs;
 mod solution;
 
 use std::time::Duration;
 
+pub use alarms::{AlarmWait, AlarmsQuery, Since, StateChanges, StateChangesQuery};
 pub use inputs::{InputSelection, InputsQuery, InputsResult};
 use serde::{Deserialize, Serialize};
 pub use solution::{ReadResult, ReadSolution, SolutionState, Unknowns};
@@ -15,6 +17,7 @@ use weir_layout::picture::Picture;
 use weir_policy::formats::Feature;
 use weir_policy::ids::{SystemVersion, UpdateSource};
 use weir_policy::verification::Verdict;
+use weir_protocol::alarms::AlarmList;
 use weir_protocol::json::is_default;
 use weir_protocol::queries::entries::EntriesOptions;
 use weir_protocol::queries::system::SystemSnapshot;
@@ -104,6 +107,11 @@ queries! {
     "system" System(GetSystem) -> SystemSnapshot;
     /// The values of inputs, with their reporters and quality.
     "inputs" Inputs(InputsQuery) -> InputsResult;
+    /// The durable alarms after a given one.
+    "alarms" Alarms(AlarmsQuery) -> AlarmList;
+    /// The changes of state between two reads of a watch. They are returned at once, and need not be
+    /// durable, because frames do not wait for the store either.
+    "changes" StateChanges(StateChangesQuery) -> StateChanges;
     /// A check of `x` against the recomputed residuals of some rows. Not sent between nodes.
     #[serde(skip)]
     "probes" Probes(RowSample) -> ProbeResult;
@@ -121,12 +129,23 @@ pub type QueryReply = Result<QueryResult, NodeError>;
 impl Query {
     /// Returns whether the session runs the query on a worker, after all earlier updates.
     pub fn needs_worker(&self) -> bool {
-        !matches!(self, Self::Status(_) | Self::Labels(_) | Self::Solution(_))
+        !matches!(
+            self,
+            Self::Status(_)
+                | Self::Labels(_)
+                | Self::Solution(_)
+                | Self::Alarms(_)
+                | Self::StateChanges(_)
+        )
     }
 
     /// Returns the feature without which a node cannot decode the query.
     pub fn feature(&self) -> Option<Feature> {
-        matches!(self, Self::Inputs(_)).then_some(Feature::Inputs)
+        match self {
+            Self::Inputs(_) => Some(Feature::Inputs),
+            Self::Alarms(_) | Self::StateChanges(_) => Some(Feature::Alarms),
+            _ => None,
+        }
     }
 
     /// Returns whether every index in the query is less than `unknowns`.
@@ -196,6 +215,9 @@ pub struct OutputsResult {
     pub converged: bool,
     #[serde(default)]
     pub doubtful_inputs: usize,
+    /// The highest version that has raised an alarm. Set by the session.
+    #[serde(default)]
+    pub alarm_version: Option<SystemVersion>,
     pub values: Vec<OutputValue>,
 }
 

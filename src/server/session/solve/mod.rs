@@ -9,6 +9,7 @@ mod growth;
 mod input_list;
 mod inputs;
 mod memory;
+mod monitor;
 mod publish;
 mod quantum;
 mod queries;
@@ -25,6 +26,7 @@ use std::time::Duration;
 
 use estimates::Estimator;
 use memory::MemoryBudget;
+use monitor::Monitor;
 pub use quantum::{
     AgentRules, FinishedSetup, Quantum, QuantumInput, RecordOptions, UpdateVerdict, WorkerFailure,
 };
@@ -57,6 +59,7 @@ pub struct Solve {
     /// The idempotency keys of the updates that have been applied.
     accepted: IdempotencyTable,
     reports: Reports,
+    monitor: Monitor,
     /// The system's part of its tenant's stored bytes, if it is persisted.
     stored: Weak<StoredBytes>,
     memory: MemoryBudget,
@@ -126,6 +129,7 @@ impl Solve {
             outdates_log: false,
             requested_options: solver.options().clone(),
             reports: Reports::for_network(solver.network()),
+            monitor: Monitor::default(),
             solver,
             accepted: IdempotencyTable::default(),
             stored: Weak::new(),
@@ -166,6 +170,7 @@ impl Solve {
     pub fn retire(&mut self) {
         self.solver.release_workspace();
         self.estimator = Estimator::default();
+        self.monitor = Monitor::default();
         self.changes = ChangeTracker::new(vec![], PartialXLimit::AtMost(0));
         self.setup_job = None;
         self.has_unpublished_state = false;
@@ -262,9 +267,13 @@ impl Solve {
         }
     }
 
-    /// Returns whether the solver has a step to take or a changed `x` to publish, even if no
-    /// further update arrives.
+    /// Returns whether there is a step to take, a changed `x` to publish or a version to check, even if
+    /// no further update arrives.
     pub fn has_work(&self) -> bool {
+        self.has_steps() || self.check_work().is_some()
+    }
+
+    fn has_steps(&self) -> bool {
         let must_publish = self.has_unpublished_state && self.solver.state().is_live;
         must_publish || self.solver.next().is_some()
     }
@@ -276,9 +285,10 @@ impl Solve {
     }
 
     /// Returns which workers, short or heavy, should run the solver's next time slice, from the
-    /// predicted work of its next step.
+    /// predicted work of its next step and of a due check.
     pub fn lane(&self) -> Lane {
-        self.solver.next().map_or(Lane::Short, |next| scheduling::lane_for_step(next.work))
+        let work = self.solver.next().map(|next| next.work).into_iter().chain(self.check_work());
+        work.map(scheduling::lane_for_step).max().unwrap_or(Lane::Short)
     }
 
     /// Returns the lane on which the last quantum must continue, if it has updates or queries left.
@@ -291,7 +301,7 @@ impl Solve {
     }
 
     /// Runs one quantum: applies the updates, installs a finished setup, applies a correction, runs
-    /// the queries, and then steps the solver. A retired solve only runs the queries.
+    /// the queries, steps the solver, and then checks the limits. A retired solve only runs the queries.
     ///
     /// Stepping stops when `budget` is exhausted, no work remains, the next step belongs in another
     /// lane, `MAX_REPORTS` is reached, a background setup is ready to dispatch, or `cancel` is
@@ -343,6 +353,7 @@ impl Solve {
         let QuantumInput { queries, agents, setup, correction, recording, .. } = batch.input;
         let mut report = QuantumReport {
             verdicts: batch.verdicts,
+            postponed: batch.postponed,
             accepted: batch.accepted,
             agent_reports: batch.agent_reports,
             reports: batch.reports,
@@ -368,6 +379,9 @@ impl Solve {
         }
 
         let ended = setup.and_then(|setup| self.install_setup(setup, stopwatch, reports));
+        if correction.is_some() {
+            self.monitor.invalidate();
+        }
         let corrected =
             correction.and_then(|correction| self.correct(correction, stopwatch, reports));
         report.outcome = ended.or(corrected.map(Outcome::Stopped));
@@ -400,6 +414,9 @@ impl Solve {
             if report.outcome.is_none() && !self.has_become_heavy(lanes) && self.may_step(budget) {
                 report.outcome =
                     self.step_loop(lanes.solve, budget, stopwatch, cancel, &mut report);
+            }
+            if !matches!(report.outcome, Some(Outcome::Stopped(_))) {
+                self.check_if_due(budget, stopwatch);
             }
             report.residual_gap = take(&mut self.solver.activity().residual_gap);
         }

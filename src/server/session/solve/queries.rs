@@ -122,7 +122,11 @@ impl Solve {
         cancel: &CancelToken,
     ) -> Option<QueryReply> {
         Some(match query {
-            Query::Status(_) | Query::Labels(_) | Query::Solution(_) => {
+            Query::Status(_)
+            | Query::Labels(_)
+            | Query::Solution(_)
+            | Query::Alarms(_)
+            | Query::StateChanges(_) => {
                 unreachable!("the session answers these without a worker")
             }
             Query::Entries(query) => {
@@ -212,15 +216,25 @@ impl Solve {
         selection: &OutputSelection,
         stopwatch: &mut Stopwatch,
     ) -> Result<OutputsResult, NodeError> {
-        // A factor for islands is charged only once it exists, so it may at most double the session.
-        let max_bytes = self.solver.memory_bytes().max(MIN_FACTOR_BYTES);
-        let values = self.solver.outputs_within(selection, max_bytes);
+        let values = self.solver.outputs_within(selection, self.max_output_bytes());
         stopwatch.lap(Work { nonzeros: self.copy_work(), flops: 2 * self.copy_work() });
         let values = values?;
         let system_version = self.system_version();
         let converged = self.solver.is_settled();
         let doubtful_inputs = self.doubtful_inputs();
-        Ok(OutputsResult { system_version, converged, doubtful_inputs, values })
+        Ok(OutputsResult {
+            system_version,
+            converged,
+            doubtful_inputs,
+            alarm_version: None,
+            values,
+        })
+    }
+
+    /// Returns the memory for a factor that outputs need because of islands. It is charged only once it
+    /// exists, so it may at most double the session.
+    pub(super) fn max_output_bytes(&self) -> u64 {
+        self.solver.memory_bytes().max(MIN_FACTOR_BYTES)
     }
 
     /// Recomputes the residuals of the sampled rows and checks the state against them.

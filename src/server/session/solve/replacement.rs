@@ -16,6 +16,7 @@ use weir_protocol::queries::system::system_arrays;
 use weir_solver::advanced::{Diagnosis, LinearSystem, SolverExt, Work};
 use weir_solver::{Error, Network, Solver};
 
+use crate::solve::monitor::{NewVersion, sender_name};
 use crate::solve::{Arrival, Solve, UpdateVerdict};
 
 /// Approximate number of passes over a system that analyzing it and building its solver take.
@@ -106,7 +107,15 @@ impl Solve {
 
         let version = SystemVersion(self.solver.version() + 1);
         let key = source.map(|source| (source, AppliedUpdate::new(&content, version)));
-        self.solver = self.build_solver(replacement).map_err(UpdateVerdict::Replacement)?;
+        let solver = self.build_solver(replacement).map_err(UpdateVerdict::Replacement)?;
+        let limits = self.solver.network().map(|old| old.limit_changes_in(solver.network()));
+        self.solver = solver;
+        self.monitor_version(NewVersion {
+            time: arrival.wall_time,
+            sender: key.as_ref().map(|(source, _)| sender_name(source)),
+            limits: limits.unwrap_or_default(),
+            sets_limits: self.solver.network().is_some_and(Network::has_limits),
+        });
         if let Some((source, applied)) = key {
             self.accepted.insert(source, applied);
         }

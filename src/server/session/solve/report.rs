@@ -10,7 +10,7 @@ use weir_solver::advanced::{
 use weir_solver::{Error, ErrorBound, MethodName, PreconditionerName};
 
 use crate::query::{ProbeResult, QueryReply};
-use crate::solve::UpdateVerdict;
+use crate::solve::{SourcedUpdate, UpdateVerdict};
 
 /// The iteration and residual norm of the last published state.
 #[derive(Debug, Clone, Copy, PartialEq)]
@@ -85,6 +85,8 @@ pub struct LiveReport {
 pub struct QuantumReport {
     /// Whether each update given to the worker was applied, a duplicate or rejected, in order.
     pub verdicts: Vec<UpdateVerdict>,
+    /// The updates after those, which must wait until the current version has been checked.
+    pub postponed: Vec<SourcedUpdate>,
     pub accepted: UpdateStats,
     /// Number of the accepted updates that are agents' reports with values.
     pub agent_reports: u64,

@@ -52,7 +52,7 @@ impl Solve {
             let is_exhausted = budget.is_exhausted(stopwatch.elapsed(), has_output)
                 || reports.len() >= MAX_REPORTS;
             let is_done =
-                step == StepOutcome::Settled || !self.has_work() || self.setup_job.is_some();
+                step == StepOutcome::Settled || !self.has_steps() || self.setup_job.is_some();
             let is_over = is_exhausted || is_done || self.lane() != lane || cancel.is_cancelled();
             if is_over || !self.may_step(budget) {
                 return None;
@@ -113,6 +113,18 @@ impl Solve {
             return StepOutcome::Continue;
         }
         if self.solver.is_settled() { StepOutcome::Settled } else { StepOutcome::Continue }
+    }
+
+    /// Takes one step of a live solve, and publishes only a failure. Returns whether there was none.
+    pub(super) fn step_unpublished(
+        &mut self,
+        stopwatch: &mut Stopwatch,
+        reports: &mut Vec<Report>,
+    ) -> bool {
+        let step = self.solver.advance(stopwatch);
+        let is_published = matches!(step, StepReport::Stuck(_) | StepReport::Idle);
+        self.record_step(step, stopwatch, reports);
+        !is_published
     }
 
     /// Installs a setup that ran in the background. Returns the outcome if the solve has ended.

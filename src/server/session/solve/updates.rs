@@ -15,11 +15,14 @@ use weir_protocol::stream::frame::AgentChanged;
 use weir_protocol::values::timestamp::Timestamp;
 use weir_runtime::moment::Moment;
 use weir_runtime::stopwatch::Stopwatch;
-use weir_solver::Update;
-use weir_solver::advanced::{Applied, Diagnosis, NoSuggestions, SolverExt, UpdateStats, Work};
+use weir_solver::advanced::{
+    Applied, Diagnosis, LimitChange, NoSuggestions, SolverExt, UpdateStats, Work,
+};
+use weir_solver::{NetworkEdits, Update};
 
 use crate::solve::growth::rejection;
 use crate::solve::memory::Shortage;
+use crate::solve::monitor::{NewVersion, sender_name};
 use crate::solve::replacement::ANALYSIS_PASSES;
 use crate::solve::{
     AgentRules, Lanes, QuantumInput, Report, Solve, SourcedUpdate, UpdateContent, UpdateVerdict,
@@ -34,6 +37,7 @@ pub(super) struct UpdateBatch {
     pub lanes: Lanes,
     pub reports: Vec<Report>,
     pub verdicts: Vec<UpdateVerdict>,
+    pub postponed: Vec<SourcedUpdate>,
     /// The accepted updates, if requested. A replacement is persisted as a checkpoint instead.
     pub records: Vec<UpdateRecord>,
     pub accepted: UpdateStats,
@@ -60,6 +64,7 @@ pub(crate) struct Committed {
     record: UpdateRecord,
     /// The positions whose nodes it has changed.
     nodes: Vec<u32>,
+    limits: Vec<LimitChange>,
     /// The number of its values that were skipped, because there are newer ones.
     superseded: usize,
 }
@@ -73,6 +78,7 @@ impl UpdateBatch {
             lanes,
             reports: vec![],
             verdicts: vec![],
+            postponed: vec![],
             records: vec![],
             accepted: UpdateStats::default(),
             agent_reports: 0,
@@ -94,8 +100,8 @@ impl UpdateBatch {
 }
 
 impl Solve {
-    /// Applies updates in order. Returns `false` if `budget` ends before they do, or if the next one
-    /// must wait for memory.
+    /// Applies updates in order, or postpones those that must wait for a check. Returns `false` if
+    /// `budget` ends before they do, or if the next one must wait for memory.
     pub(super) fn apply_updates(
         &mut self,
         batch: &mut UpdateBatch,
@@ -128,7 +134,22 @@ impl Solve {
             batch.verdicts.push(verdict);
 
             stopwatch.lap(work);
-            if batch.remaining.len() > 0 && budget.is_exhausted(stopwatch.elapsed(), false) {
+            if batch.remaining.len() == 0 {
+                break;
+            }
+
+            if self.awaits_check() {
+                let may_continue = !batch.is_replaced
+                    && self.check_between_updates(
+                        batch.lanes,
+                        budget,
+                        stopwatch,
+                        &mut batch.reports,
+                    );
+                if !may_continue {
+                    batch.postponed.extend(&mut batch.remaining);
+                }
+            } else if budget.is_exhausted(stopwatch.elapsed(), false) {
                 return false;
             }
         }
@@ -155,7 +176,7 @@ impl Solve {
         let arrival = Arrival { now, wall_time: agents.node_time };
         let order = self.solver.order();
 
-        let Committed { record, nodes, superseded } = match content {
+        let Committed { record, nodes, limits, superseded } = match content {
             UpdateContent::Edits(update) => self.apply_edits(update, source, arrival)?,
             UpdateContent::Report(report) => {
                 let previous_state = self.members().state(&report.agent);
@@ -183,6 +204,14 @@ impl Solve {
         }
         self.changes.relabel(&nodes);
         batch.nodes.extend(nodes);
+
+        let agent = record.report.as_ref().map(|report| report.agent.as_str());
+        self.monitor_version(NewVersion {
+            time: arrival.wall_time,
+            sender: agent.or(record.source.as_ref().map(sender_name)),
+            limits,
+            sets_limits: record.delta.network_edits().is_some_and(NetworkEdits::sets_limits),
+        });
 
         let system_version = record.version;
         self.observe(&record);
@@ -288,9 +317,8 @@ impl Solve {
         source: Option<UpdateSource>,
         sent_digest: Option<u64>,
     ) -> Result<Committed, UpdateVerdict> {
-        let (translated, nodes) = match self.solver.apply_and_translate(&update) {
-            Ok(Applied { edits: Cow::Owned(plain), nodes }) => (Some(plain), nodes),
-            Ok(Applied { edits: Cow::Borrowed(_), nodes }) => (None, nodes),
+        let Applied { edits, nodes, limits } = match self.solver.apply_and_translate(&update) {
+            Ok(applied) => applied,
             Err(error) => {
                 return Err(match error.diagnosis() {
                     Diagnosis::Update(errors) => UpdateVerdict::Rejected(errors.clone()),
@@ -300,6 +328,10 @@ impl Solve {
             }
         };
 
+        let translated = match edits {
+            Cow::Owned(plain) => Some(plain),
+            Cow::Borrowed(_) => None,
+        };
         let version = self.system_version();
         let record = UpdateRecord {
             delta: update,
@@ -313,7 +345,7 @@ impl Solve {
         if let Some(source) = record.source.clone() {
             self.accepted.insert_update(source, record.applied(), &record.delta);
         }
-        Ok(Committed { record, nodes, superseded: 0 })
+        Ok(Committed { record, nodes, limits, superseded: 0 })
     }
 
     /// Checks that an update has not been applied before, and reserves capacity for its idempotency

@@ -16,6 +16,7 @@ use weir_runtime::moment::Moment;
 
 use crate::effect::{Effect, Timer};
 use crate::messages::EvictedSession;
+use crate::solve::Solve;
 use crate::state::State;
 
 /// Keeps the idle check from spinning while a busy session is past its idle timeout.
@@ -161,7 +162,7 @@ impl State {
 
     /// Returns whether the session has no work, subscribers or readers and is fully persisted. A
     /// session that was opened for a subscriber is never evictable, because it waits for that
-    /// subscriber. Neither is one whose agents can expire.
+    /// subscriber. Neither is one whose agents can expire, or that can raise an alarm without a request.
     fn is_evictable(&self) -> bool {
         self.is_quiescent()
             && self.subscribers.is_empty()
@@ -170,9 +171,16 @@ impl State {
             && !self.has_readers()
             && !self.is_attached
             && !self.can_agents_expire()
+            && !self.can_raise_alarms()
             && !self.setup.is_running()
             && !self.setup.is_finished()
             && self.log.is_fully_persisted()
+    }
+
+    /// Returns whether a delay can end, or a feed can bring a version that must be checked.
+    fn can_raise_alarms(&self) -> bool {
+        let has_checks = self.lifecycle.solve().is_some_and(Solve::has_checks);
+        self.alarms.has_delayed() || (has_checks && !self.stream.feeds.is_empty())
     }
 
     /// Moves an eviction to its next stage after the store has acknowledged a write.

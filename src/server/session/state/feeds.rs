@@ -1,7 +1,7 @@
 //! The session's side of feeds. Feed updates are queued and applied like any others.
 //!
-//! A cursor advances when the quantum with its batch completes, and is persisted in the same record
-//! as that quantum's updates. The next owner therefore neither repeats nor skips an update.
+//! A cursor advances past the updates of each quantum, and is persisted in the same record as
+//! they are. The next owner therefore neither repeats nor skips an update.
 //!
 //! A feed's publisher does not retry. So if other sessions hold the memory that an update needs, the
 //! cursor stops before that update, and the follower sends it again later. An update that can never
@@ -22,6 +22,7 @@ use crate::error::NodeError;
 use crate::messages::{ApplyFeed, FeedStep};
 use crate::solve::{SourcedUpdate, UpdateVerdict};
 use crate::state::State;
+use crate::update_log::first_deferral;
 
 /// The batch of updates from a feed (a shared update log) that a session is applying, and the error
 /// frames about it that are not yet published.
@@ -41,13 +42,33 @@ struct Batch {
     number: u64,
     /// The index of its feed among those that the session follows.
     cursor: usize,
+    /// The part that has no verdicts yet.
+    remaining: Span,
+    deferred_to: oneshot::Sender<FeedPosition>,
+}
+
+/// Consecutive entries of a feed.
+struct Span {
     end: FeedPosition,
-    /// The place in the feed of each update in the batch.
+    /// The place in the feed of each update.
     places: Vec<Place>,
     /// Feed positions after which updates may be missing, because entries were skipped, lost or
     /// corrupt.
     gaps: Vec<FeedPosition>,
-    deferred_to: oneshot::Sender<FeedPosition>,
+}
+
+impl Span {
+    /// Removes and returns the part before the update with this `index`, or all if there is none.
+    fn take_before(&mut self, index: usize) -> Self {
+        let next = self.places.get(index);
+        let end = next.map_or(self.end, |next| next.cursor_before);
+        let gap_count = next.map_or(self.gaps.len(), |next| next.gaps_before);
+        let places = self.places.drain(..index).collect();
+        for place in &mut self.places {
+            place.gaps_before -= gap_count;
+        }
+        Self { end, places, gaps: self.gaps.drain(..gap_count).collect() }
+    }
 }
 
 #[derive(Clone, Copy)]
@@ -81,38 +102,43 @@ impl State {
         let number = self.log.batches_received() + 1;
         self.on_updates(updates, None, reply_to);
         if self.log.batches_received() == number {
-            self.feed.batch = Some(Batch { number, cursor, end, places, gaps, deferred_to });
+            self.feed.batch =
+                Some(Batch { number, cursor, remaining: Span { end, places, gaps }, deferred_to });
         }
     }
 
-    /// Advances a feed's cursor if `verdicts` covers the pending batch. Returns all cursors to
-    /// persist, or none if nothing moved.
+    /// Advances a feed's cursor past those updates of the pending batch that have `verdicts`. Returns
+    /// all cursors to persist, or none if nothing moved.
     pub(super) fn advance_cursor(&mut self, verdicts: &[UpdateVerdict]) -> Vec<FeedCursor> {
         let Some(batch) = &self.feed.batch else { return vec![] };
         let Some(verdicts) = self.log.batch_verdicts(batch.number, verdicts) else { return vec![] };
-
-        let mut batch = self.feed.batch.take().expect("it was just borrowed");
-        if let Some((index, overload)) = first_deferral(verdicts) {
-            let Place { position, cursor_before, gaps_before } = batch.places[index];
-            self.effects.push(Effect::DeferFeed(batch.deferred_to, cursor_before));
-            if self.feed.deferred.insert(batch.cursor) {
-                let feed = &self.stream.feeds[batch.cursor].feed;
-                self.feed.errors.push(deferral_frame(feed, position, overload));
-            }
-            if cursor_before == self.stream.feeds[batch.cursor].position {
-                return vec![];
-            }
-            batch.end = cursor_before;
-            batch.gaps.truncate(gaps_before);
-            batch.places.truncate(index);
-        } else {
-            self.feed.deferred.remove(&batch.cursor);
+        if verdicts.is_empty() && !batch.remaining.places.is_empty() {
+            return vec![];
         }
 
-        let cursor = &mut self.stream.feeds[batch.cursor];
-        cursor.position = batch.end;
-        if let Some(&first_gap) = batch.gaps.first() {
-            let count = batch.gaps.len() as u64;
+        let mut batch = self.feed.batch.take().expect("it was just borrowed");
+        let feed_index = batch.cursor;
+        let deferral = first_deferral(verdicts);
+        let done = batch.remaining.take_before(deferral.map_or(verdicts.len(), |(index, _)| index));
+        if let Some((_, overload)) = deferral {
+            self.effects.push(Effect::DeferFeed(batch.deferred_to, done.end));
+            if self.feed.deferred.insert(feed_index) {
+                let feed = &self.stream.feeds[feed_index].feed;
+                let position = batch.remaining.places[0].position;
+                self.feed.errors.push(deferral_frame(feed, position, overload));
+            }
+            if done.end == self.stream.feeds[feed_index].position {
+                return vec![];
+            }
+        } else {
+            self.feed.deferred.remove(&feed_index);
+            self.feed.batch = Some(batch).filter(|batch| !batch.remaining.places.is_empty());
+        }
+
+        let cursor = &mut self.stream.feeds[feed_index];
+        cursor.position = done.end;
+        if let Some(&first_gap) = done.gaps.first() {
+            let count = done.gaps.len() as u64;
             cursor.gaps += count;
             let session = self.id;
             let feed = cursor.feed.clone();
@@ -120,7 +146,7 @@ impl State {
             self.feed.errors.push(gap_frame(&cursor.feed, first_gap));
         }
 
-        let decided = batch.places.iter().map(|place| &place.position).zip(verdicts);
+        let decided = done.places.iter().map(|place| &place.position).zip(verdicts);
         let is_too_large = |(_, verdict): &(_, &UpdateVerdict)| verdict.memory_overload().is_some();
         cursor.gaps += decided.clone().filter(is_too_large).count() as u64;
         let mut rejected =
@@ -134,14 +160,6 @@ impl State {
 
         self.stream.feeds.clone()
     }
-}
-
-/// Returns the index of the first update that may fit later, and the limit that keeps it out now.
-fn first_deferral(verdicts: &[UpdateVerdict]) -> Option<(usize, Overload)> {
-    verdicts.iter().enumerate().find_map(|(index, verdict)| {
-        let overload = verdict.memory_overload().filter(|overload| !overload.is_permanent())?;
-        Some((index, overload))
-    })
 }
 
 fn deferral_frame(

@@ -62,7 +62,7 @@ impl State {
     }
 
     /// Sets the session's account to the memory of `solve`, of setups and checkpoints, of the
-    /// coordinator's replica, and of the labels here and in the publisher. Returns the charge.
+    /// coordinator's replica, of the alarms, and of the labels here and in the publisher. Returns the charge.
     pub(super) fn charge_usage(&self, solve: &Solve) -> u64 {
         // A checkpoint cannot wait for room, because evictions need one. Its room is always held.
         let next_checkpoint = self.log.durability().map_or(0, |_| solve.size().checkpoint_bytes);
@@ -73,7 +73,8 @@ impl State {
             + self.setup.bytes()
             + checkpoint_bytes
             + replica_bytes
-            + label_bytes;
+            + label_bytes
+            + self.alarms.memory_bytes();
         let working_bytes = solve.size().working_bytes(self.log.durability().is_some());
         solve.record_usage(bytes, if self.stream.live { working_bytes } else { 0 })
     }

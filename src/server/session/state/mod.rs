@@ -7,6 +7,7 @@
 //! how an update is processed.
 
 mod agents;
+mod alarms;
 mod certification;
 mod clock;
 mod corrections;
@@ -31,6 +32,8 @@ mod verification;
 use std::time::Duration;
 
 use agents::ExpiryCheck;
+pub use alarms::MAX_ALARM_READERS;
+use alarms::SessionAlarms;
 use certification::CertificationState;
 use clock::SessionClock;
 use corrections::Corrections;
@@ -52,6 +55,7 @@ use weir_policy::durability::{self, Durability, StoreActivity};
 use weir_policy::epochs::EpochHistory;
 use weir_policy::ids::{FrameSequence, SessionId, SystemVersion};
 use weir_policy::scheduling::RunCostEstimator;
+use weir_protocol::alarms::AlarmLog;
 use weir_protocol::problem::warning::Warning;
 use weir_protocol::status::SessionTakeover;
 use weir_protocol::storage::record::Checkpoint;
@@ -134,6 +138,7 @@ pub struct State {
     subscribers: Subscribers,
 
     // Checks and measurements.
+    alarms: SessionAlarms,
     verification: VerificationState,
     certification: Option<CertificationState>,
     corrections: Corrections,
@@ -298,12 +303,18 @@ impl State {
         solve.solver_mut().set_cancel_token(cancel.clone());
 
         let mut published = StreamState { published_at: now, ..StreamState::default() };
+        let mut alarms = AlarmLog::default();
         if let Some(imported) = imported {
+            alarms = imported.alarms;
             solve.start_at_version(SystemVersion(0), imported.accepted, imported.reports);
         }
         if let Some(restored) = &mut restored {
             published.sequence = restored.initial_sequence;
             published.system_version = resume_solve(&mut solve, restored);
+            alarms = std::mem::take(&mut restored.alarms);
+        }
+        if stream.live {
+            solve.start_checks(stream.alarms, &alarms, wall);
         }
         solve.charge_to(memory);
         summary.count_agents(&solve);
@@ -346,6 +357,7 @@ impl State {
             log,
             feed: PendingFeed::default(),
             queries: PendingQueries::default(),
+            alarms: SessionAlarms::new(alarms),
             verification: VerificationState::new(&stream, context.rng),
             certification: context
                 .validators
@@ -403,6 +415,7 @@ impl State {
             Input::TimerFired(Timer::IdleCheck) => self.on_idle_check(),
             Input::TimerFired(Timer::Linger) => self.request_end(EndReason::SubscriberDisconnected),
             Input::TimerFired(Timer::StoreRetry) => self.retry_store(),
+            Input::TimerFired(Timer::AlarmDelay) => self.on_alarm_delay(),
             Input::TimerFired(Timer::AgentExpiry) => unreachable!("it arrives as `ExpiryCheck`"),
             Input::ExpiryCheck(node) => self.on_expiry_check(node),
         }

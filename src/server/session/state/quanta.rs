@@ -16,6 +16,11 @@ use crate::solve::{
 };
 use crate::state::State;
 use crate::state::lifecycle::{Lifecycle, WorkerTask};
+use crate::state::queries::QueryOrder;
+
+/// Maximum number of updates in a quantum of a session that checks every version. It bounds the cost of
+/// handing back those for which the time slice is too short.
+const MAX_CHECKED_UPDATES: usize = 256;
 
 impl State {
     /// Takes the solver back from a worker after a time slice, and persists, acknowledges and
@@ -95,6 +100,7 @@ impl State {
 
         self.forward_to_coordinator(&report.updates);
         let had_missed_feed_updates = self.stream.has_missed_feed_updates();
+        self.collect_alarms(&mut solve);
         self.persist(&mut report);
         if self.stream.has_missed_feed_updates() && !had_missed_feed_updates {
             // The state that subscribers have is not marked, and a gap alone does not change it.
@@ -163,14 +169,14 @@ impl State {
             self.report_memory(self.charge_usage(&solve));
         }
 
-        let updates = self.dispatch_updates();
+        let updates = self.dispatch_updates(&solve);
         let growth = solve.growth_work(&updates);
         let lane = solve.lane().max(growth.map_or(Lane::Short, scheduling::lane_for_step));
         let lane = lane_with_replacements(&updates, lane);
 
         // The indices of later queries can be checked only once the new n is known.
         let may_resize = growth.is_some() || updates.iter().any(SourcedUpdate::is_replacement);
-        let queries = if may_resize { vec![] } else { self.take_queries() };
+        let queries = if may_resize { vec![] } else { self.take_queries(&solve) };
         let correction = self.corrections.take(&solve, self.uptime());
         let lane = lane.max(scheduling::lane_for_step(solve.query_work(&queries)));
 
@@ -197,16 +203,37 @@ impl State {
     }
 
     /// Takes the updates for the next quantum.
-    fn dispatch_updates(&mut self) -> Vec<SourcedUpdate> {
+    fn dispatch_updates(&mut self, solve: &Solve) -> Vec<SourcedUpdate> {
         // Queries that arrived before a replacement must see the old system.
-        let must_wait =
-            self.log.is_replacement_next() && self.queries.has_ready(self.log.batches_dispatched());
-        if must_wait { vec![] } else { self.log.dispatch() }
+        let earlier = QueryOrder { batches: self.log.batches_dispatched(), may_overtake: false };
+        let must_wait = self.log.is_replacement_next() && self.queries.has_ready(earlier);
+        if must_wait || !self.may_dispatch(solve) {
+            return vec![];
+        }
+        self.log.dispatch(if solve.checks_every_version() {
+            MAX_CHECKED_UPDATES
+        } else {
+            usize::MAX
+        })
+    }
+
+    /// Returns whether updates need not wait for a check of the limits, or for its alarms to be stored.
+    fn may_dispatch(&self, solve: &Solve) -> bool {
+        !solve.awaits_check() && !self.has_alarm_backlog()
     }
 
     /// Takes the queries for the next quantum.
-    fn take_queries(&mut self) -> Vec<Query> {
-        self.queries.take(self.log.batches_dispatched(), self.summary.unknowns, &mut self.effects)
+    fn take_queries(&mut self, solve: &Solve) -> Vec<Query> {
+        self.queries.take(self.query_order(solve), self.summary.unknowns, &mut self.effects)
+    }
+
+    /// Returns which queries can run in a quantum with the updates that have been dispatched.
+    fn query_order(&self, solve: &Solve) -> QueryOrder {
+        if solve.checks_every_version() {
+            QueryOrder { batches: self.log.batches_decided(), may_overtake: true }
+        } else {
+            QueryOrder { batches: self.log.batches_dispatched(), may_overtake: false }
+        }
     }
 
     /// Returns the lane and the task of a quantum whose predicted work belongs in `lane`.
@@ -254,7 +281,8 @@ impl State {
         self.advance_certification();
         self.queue_expiries();
         let Lifecycle::Local(solve) = &self.lifecycle else { return };
-        let has_requests = !self.log.is_empty() || !self.queries.is_empty();
+        let has_updates = !self.log.is_empty() && self.may_dispatch(solve);
+        let has_requests = has_updates || self.queries.has_ready(self.query_order(solve));
         let is_due =
             self.setup.is_finished() || self.corrections.is_due() || self.log.needs_checkpoint();
         let may_step = solve.has_work() && !self.verification.is_awaited();
@@ -287,6 +315,10 @@ fn request_workload(solve: &Solve, updates: &[SourcedUpdate], queries: &[Query])
     let order = solve.solver().order();
     let nonzeros = solve.solver().nonzeros();
     let edits: usize = updates.iter().map(|update| update.edits().max(1)).sum();
-    let probed = solve.query_work(queries).nonzeros;
+    let mut probed = solve.query_work(queries).nonzeros;
+    if solve.checks_every_version() {
+        // The check between two updates reads the whole system.
+        probed += (updates.len().saturating_sub(1) * (order + nonzeros)) as u64;
+    }
     Workload::Requests { entries: (order + nonzeros) as u64, edits: edits as u64, probed }
 }

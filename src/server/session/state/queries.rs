@@ -1,7 +1,8 @@
 //! Queueing of queries for entries, row probes and the system. A query waits until all earlier
 //! updates have been dispatched, runs in the next quantum, and is answered when that completes.
-
-use std::collections::VecDeque;
+//!
+//! In a session that checks every version, the queue of updates can take minutes. A query overtakes it,
+//! and so includes only the updates that have been applied. Among them are all acknowledged ones.
 
 use tokio::sync::oneshot;
 use weir_policy::scheduling::Workload;
@@ -21,7 +22,7 @@ pub const MAX_PENDING_QUERIES: usize = 64;
 /// worker or running on one.
 #[derive(Default)]
 pub(crate) struct PendingQueries {
-    waiting: VecDeque<PendingQuery>,
+    waiting: Vec<PendingQuery>,
     /// Reply channels of the queries that a worker is running now, in the order of their results.
     in_flight: Vec<oneshot::Sender<QueryReply>>,
 }
@@ -34,30 +35,43 @@ struct PendingQuery {
     reply_to: oneshot::Sender<QueryReply>,
 }
 
+/// Decides which queries can run.
+#[derive(Clone, Copy)]
+pub(crate) struct QueryOrder {
+    /// The number of update batches that are applied before the queries.
+    pub batches: u64,
+    pub may_overtake: bool,
+}
+
+impl QueryOrder {
+    fn admits(self, pending: &PendingQuery) -> bool {
+        // Whether an update may have been applied must not be answered while it waits.
+        let overtakes = self.may_overtake && !matches!(pending.query, Query::AnyApplied(_));
+        overtakes || pending.after_batch <= self.batches
+    }
+}
+
 impl PendingQueries {
     pub(crate) fn is_empty(&self) -> bool {
         self.waiting.is_empty()
     }
 
-    /// Returns whether a query can run, given the total number of update `batches` dispatched so
-    /// far.
-    pub(crate) fn has_ready(&self, batches: u64) -> bool {
-        self.waiting.front().is_some_and(|waiting| waiting.after_batch <= batches)
+    /// Returns whether a query can run.
+    pub(crate) fn has_ready(&self, order: QueryOrder) -> bool {
+        self.waiting.iter().any(|waiting| order.admits(waiting))
     }
 
     /// Takes the queries that can run in the next quantum. Those with an index that is out of range
     /// are rejected only now, because an earlier replacement may have changed `unknowns`.
     pub(crate) fn take(
         &mut self,
-        batches: u64,
+        order: QueryOrder,
         unknowns: usize,
         effects: &mut Vec<Effect>,
     ) -> Vec<Query> {
         let mut taken = Vec::new();
-        while self.has_ready(batches) {
-            let Some(PendingQuery { query, reply_to, .. }) = self.waiting.pop_front() else {
-                break;
-            };
+        let ready = self.waiting.extract_if(.., |waiting| order.admits(waiting));
+        for PendingQuery { query, reply_to, .. } in ready {
             if !query.is_in_range(unknowns) {
                 effects
                     .push(Effect::ReplyToQuery(reply_to, Err(NodeError::OutOfRange { unknowns })));
@@ -107,6 +121,10 @@ impl State {
             QueryResult::Entries(mut entries) => {
                 entries.missed_feed_updates = self.stream.has_missed_feed_updates();
                 QueryResult::Entries(entries)
+            }
+            QueryResult::Outputs(mut outputs) => {
+                outputs.alarm_version = self.alarms.highest_version();
+                QueryResult::Outputs(outputs)
             }
             result => result,
         }
@@ -170,6 +188,11 @@ impl State {
                 self.indices(&ids).map(|indices| QueryResult::Labels(indices.into()))
             }
             Query::Solution(request) => return self.on_read(request, reply_to),
+            Query::Alarms(query) => return self.on_alarm_read(query, reply_to),
+            Query::StateChanges(_) if self.is_evicted() => Err(NodeError::Evicted),
+            Query::StateChanges(query) => {
+                Ok(QueryResult::StateChanges(Box::new(self.alarms.state_changes(query))))
+            }
             query => return self.queue_query(query, reply_to),
         };
         self.effects.push(Effect::ReplyToQuery(reply_to, reply));
@@ -187,7 +210,7 @@ impl State {
             self.record_activity();
         }
         let after_batch = self.log.batches_received();
-        self.queries.waiting.push_back(PendingQuery { query, after_batch, reply_to });
+        self.queries.waiting.push(PendingQuery { query, after_batch, reply_to });
         self.request_quantum();
         self.expedite();
     }

@@ -170,9 +170,10 @@ impl State {
         self.effects.push(Effect::ReplyToQuery(reply_to, reply));
     }
 
-    /// Returns whether any client is waiting for the solution or for a certificate.
+    /// Returns whether any client is waiting for the solution, an alarm or a certificate.
     pub(super) fn has_readers(&self) -> bool {
         self.readers.iter().any(|reader| !reader.reply_to.is_closed())
+            || self.alarms.has_readers()
             || self.certification.as_ref().is_some_and(|certification| certification.has_waiters())
     }
 

@@ -250,6 +250,7 @@ impl State {
         };
         self.lifecycle = Lifecycle::Ended { reason, solution, solve: remaining };
         self.serve_remaining_readers(last_state);
+        self.serve_alarm_readers();
         self.end_certification();
 
         if !is_on_worker {
@@ -279,7 +280,9 @@ impl State {
     pub(super) fn retained_bytes(&self) -> u64 {
         let Lifecycle::Ended { solution, .. } = &self.lifecycle else { return 0 };
         let solve = self.lifecycle.solve().map_or(0, Solve::memory_bytes);
-        solve + solution.as_ref().map_or(0, |state| size_of_val(state.x.as_slice()) as u64)
+        solve
+            + self.alarms.memory_bytes()
+            + solution.as_ref().map_or(0, |state| size_of_val(state.x.as_slice()) as u64)
     }
 
     /// Returns the solution to retain after the session ends.

@@ -191,8 +191,8 @@ impl TestSession {
                     previous_owner: None,
                 });
             }
-            (StoreWrite::Updates(updates, _), Some(stored)) => {
-                stored.updates.push(updates_to_bytes(id(), &updates, &[]));
+            (StoreWrite::Updates(logged), Some(stored)) => {
+                stored.updates.push(updates_to_bytes(id(), &logged));
             }
             (StoreWrite::Updates(..) | StoreWrite::Close(_), _) => {}
         }

@@ -1,7 +1,7 @@
 //! The session's handlers for updates and store results. The bookkeeping is in `update_log`.
 
 use tokio::sync::oneshot;
-use weir_protocol::storage::record::{Checkpoint, SessionRecord};
+use weir_protocol::storage::record::{Checkpoint, LoggedUpdates, SessionRecord};
 use weir_protocol::stream::frame::{CostsAccepted, DurabilityChanged, EndReason, FrameBody};
 use weir_runtime::event::Event;
 use weir_runtime::measurement::Measurement;
@@ -79,7 +79,9 @@ impl State {
                 self.record(Event::Measured(Measurement::QuotaExceeded(error.kind)));
             }
         }
-        self.log.on_verdicts(std::mem::take(&mut report.verdicts), self.now, &mut self.effects);
+        let verdicts = std::mem::take(&mut report.verdicts);
+        let postponed = std::mem::take(&mut report.postponed);
+        self.log.on_verdicts(verdicts, postponed, self.now, &mut self.effects);
         let accepted = report.accepted;
         if accepted.updates == 0 {
             return None;
@@ -99,15 +101,19 @@ impl State {
         }))
     }
 
-    /// Sends the checkpoint or the update records of a quantum to the store.
+    /// Sends the checkpoint or the update records of a quantum to the store, with the new alarms.
     pub(super) fn persist(&mut self, report: &mut QuantumReport) {
-        let updates = std::mem::take(&mut report.updates);
-        let cursors = self.advance_cursor(&report.verdicts);
+        let logged = LoggedUpdates {
+            updates: std::mem::take(&mut report.updates),
+            cursors: self.advance_cursor(&report.verdicts),
+            alarms: self.alarms.take_unsent(),
+        };
         match report.checkpoint.take() {
-            // The checkpoint already includes the updates.
+            // The checkpoint already includes all of that.
             Some(checkpoint) => self.persist_checkpoint(*checkpoint),
-            None => self.log.persist_updates(updates, cursors, self.now, &mut self.effects),
+            None => self.log.persist_updates(logged, self.now, &mut self.effects),
         }
+        self.confirm_alarms();
     }
 
     pub(super) fn persist_checkpoint(&mut self, checkpoint: Checkpoint) {
@@ -127,6 +133,7 @@ impl State {
             stream: self.stream.clone(),
             epochs: self.epochs.clone(),
             checkpoint,
+            alarms: self.alarms.copy_log(),
         }
     }
 
@@ -142,7 +149,12 @@ impl State {
     }
 
     pub(super) fn on_persist_done(&mut self, ticket: u64, result: Result<(), StorageError>) {
+        let had_alarm_backlog = self.has_alarm_backlog();
+        let is_stored = result.is_ok();
         let event = self.log.on_persist_done(ticket, result, self.now, &mut self.effects);
+        if is_stored {
+            self.confirm_alarms();
+        }
         if let StoreEvent::Failed(_) = event {
             self.cancel_eviction();
         }
@@ -164,6 +176,9 @@ impl State {
         self.refresh_memory();
         self.resume_certification();
         self.advance_eviction();
+        if had_alarm_backlog {
+            self.advance();
+        }
     }
 
     /// Ends the session because another node has taken it over. Nothing more is written, and

@@ -9,6 +9,9 @@
 //! 3. It returns with a **verdict**. An accepted update is sent to the store under a ticket.
 //! 4. It is **acknowledged**: once it is persisted, or with `interval` durability immediately.
 //!
+//! A session that checks every version against its limits applies only a few updates per quantum. A batch
+//! then returns to the head of the queue with its remaining updates, and is acknowledged after the last.
+//!
 //! A replacement of the whole system goes through the same stages, in a quantum of its own, and is
 //! sent to the store as a checkpoint. It is not dispatched until the queries that arrived before it
 //! have been, so that they see the old system.
@@ -24,6 +27,7 @@ use std::time::Duration;
 pub(crate) use persistence::{FailureResponse, StateDurability, StoreEvent};
 use persistence::{ReplyTime, StoreState};
 use tokio::sync::oneshot;
+use weir_policy::admission::Overload;
 use weir_policy::durability::{Durability, Persistence, StoreActivity};
 use weir_policy::scheduling::QueueLength;
 use weir_runtime::moment::Moment;
@@ -51,7 +55,7 @@ pub(crate) struct UpdateLog {
     pending_edits_gauge: QueueLength,
     /// Number of batches of updates queued since the session was opened or last restored.
     received: u64,
-    /// Number of those that have been dispatched. Batches are numbered from 1 in this order.
+    /// Number of those that have left the queue. Batches are numbered from 1 in this order.
     dispatched: u64,
     /// The batches that a worker is applying now, in order.
     in_flight: Vec<DispatchedBatch>,
@@ -65,16 +69,30 @@ pub(crate) struct UpdateLog {
 }
 
 struct Batch {
-    updates: Vec<SourcedUpdate>,
+    /// Those that are not on a worker, and have no verdict yet.
+    updates: VecDeque<SourcedUpdate>,
+    /// Those of earlier quanta.
+    verdicts: Vec<UpdateVerdict>,
     edits: usize,
     has_replacement: bool,
     reply_to: oneshot::Sender<UpdateReply>,
     received_at: Moment,
 }
 
+impl Batch {
+    /// Replies with `error`, which states that no update was applied, or else that the outcome is unknown.
+    fn fail(self, error: NodeError) -> Effect {
+        let is_applied =
+            |verdict: &UpdateVerdict| matches!(verdict, UpdateVerdict::Accepted { .. });
+        let error = if self.verdicts.iter().any(is_applied) { NodeError::InDoubt } else { error };
+        Effect::ReplyToUpdates(self.reply_to, Err(error))
+    }
+}
+
 struct DispatchedBatch {
+    /// The number of its updates that are on the worker.
     update_count: usize,
-    reply_to: oneshot::Sender<UpdateReply>,
+    batch: Batch,
 }
 
 struct DeferredReply {
@@ -124,6 +142,11 @@ impl UpdateLog {
         self.dispatched
     }
 
+    /// Returns the number of batches whose updates all have their verdicts.
+    pub(crate) fn batches_decided(&self) -> u64 {
+        self.dispatched - self.in_flight.len() as u64
+    }
+
     /// Queues a batch of updates. If too many edits are pending, or it has a replacement and
     /// another one is pending, rejects the batch and returns `false`.
     pub(crate) fn enqueue(
@@ -152,7 +175,14 @@ impl UpdateLog {
         self.pending_edits += edits;
         self.pending_edits_gauge.set(self.pending_edits);
         self.received += 1;
-        self.pending.push_back(Batch { updates, edits, has_replacement, reply_to, received_at });
+        self.pending.push_back(Batch {
+            updates: updates.into(),
+            verdicts: vec![],
+            edits,
+            has_replacement,
+            reply_to,
+            received_at,
+        });
         true
     }
 
@@ -161,72 +191,116 @@ impl UpdateLog {
         self.pending.front().is_some_and(|batch| batch.has_replacement)
     }
 
-    /// Takes the updates for the next quantum: whole batches, up to `MAX_QUANTUM_EDITS`. A batch
-    /// with a replacement is taken alone.
-    pub(crate) fn dispatch(&mut self) -> Vec<SourcedUpdate> {
+    /// Takes the updates for the next quantum: whole batches up to `MAX_QUANTUM_EDITS`, but at most
+    /// `max_updates`. A batch with a replacement is taken alone.
+    pub(crate) fn dispatch(&mut self, max_updates: usize) -> Vec<SourcedUpdate> {
         let mut taken = vec![];
         let mut edits = 0;
         let is_replacement = self.is_replacement_next();
         while let Some(batch) = self.pending.front() {
             let is_full = edits > 0 && (is_replacement || edits + batch.edits > MAX_QUANTUM_EDITS);
-            if is_full || (batch.has_replacement && !is_replacement) {
+            if is_full || taken.len() == max_updates || (batch.has_replacement && !is_replacement) {
                 break;
             }
 
-            let Some(batch) = self.pending.pop_front() else { break };
-            let Batch { updates, edits: batch_edits, reply_to, received_at, .. } = batch;
+            let Some(mut batch) = self.pending.pop_front() else { break };
             if self.in_flight.is_empty() {
-                self.in_flight_since = received_at;
+                self.in_flight_since = batch.received_at;
             }
-            edits += batch_edits;
-            self.pending_edits -= batch_edits;
+            edits += batch.edits;
+            self.pending_edits -= batch.edits;
             self.dispatched += 1;
-            self.in_flight.push(DispatchedBatch { update_count: updates.len(), reply_to });
-            taken.extend(updates);
+
+            let update_count = batch.updates.len().min(max_updates - taken.len());
+            taken.extend(batch.updates.drain(..update_count));
+            if batch.updates.is_empty() {
+                batch.updates.shrink_to_fit();
+            }
+            self.in_flight.push(DispatchedBatch { update_count, batch });
         }
         self.pending_edits_gauge.set(self.pending_edits);
         taken
     }
 
     /// Returns the part of a quantum's `verdicts` that belongs to batch number `batch`, or `None`
-    /// if that quantum did not process it.
+    /// if that quantum did not have it. Postponed updates have no verdict.
     pub(crate) fn batch_verdicts<'v>(
         &self,
         batch: u64,
         verdicts: &'v [UpdateVerdict],
     ) -> Option<&'v [UpdateVerdict]> {
-        let later_batches = self.dispatched.checked_sub(batch)? as usize;
-        let index = self.in_flight.len().checked_sub(later_batches + 1)?;
+        let index = self.in_flight_index(batch)?;
         let start: usize = self.in_flight[..index].iter().map(|earlier| earlier.update_count).sum();
-        // As in `on_verdicts`, an empty batch completes even if the quantum never started.
-        verdicts.get(start..).unwrap_or_default().get(..self.in_flight[index].update_count)
+        let verdicts = verdicts.get(start..).unwrap_or_default();
+        Some(&verdicts[..verdicts.len().min(self.in_flight[index].update_count)])
+    }
+
+    fn in_flight_index(&self, batch: u64) -> Option<usize> {
+        let later_batches = self.dispatched.checked_sub(batch)? as usize;
+        self.in_flight.len().checked_sub(later_batches + 1)
     }
 
     /// Replies to the in-flight batches with their verdicts, or defers each reply until its batch
-    /// is persisted if the durability setting requires that.
+    /// is persisted if the durability setting requires that. A batch with updates left, such as the
+    /// `postponed` ones, returns to the queue.
     pub(crate) fn on_verdicts(
         &mut self,
         verdicts: Vec<UpdateVerdict>,
+        postponed: Vec<SourcedUpdate>,
         now: Moment,
         effects: &mut Vec<Effect>,
     ) {
         let mut verdicts = verdicts.into_iter();
-        for DispatchedBatch { update_count, reply_to } in mem::take(&mut self.in_flight) {
-            let batch_verdicts: Vec<UpdateVerdict> = verdicts.by_ref().take(update_count).collect();
+        let mut postponed = postponed.into_iter();
+        let mut unfinished = vec![];
+        for DispatchedBatch { update_count, mut batch } in mem::take(&mut self.in_flight) {
+            let decided = verdicts.len().min(update_count);
+            let returned = Vec::from_iter(postponed.by_ref().take(update_count - decided));
             // The quantum was cancelled before it started and applied nothing.
-            if batch_verdicts.len() < update_count {
-                effects.push(Effect::ReplyToUpdates(reply_to, Err(NodeError::Ended)));
+            if decided + returned.len() < update_count {
+                effects.push(batch.fail(NodeError::Ended));
                 continue;
             }
-            match self.store.reply_time(&batch_verdicts, now) {
-                ReplyTime::Now(persistence) => {
-                    effects.push(reply(reply_to, batch_verdicts, persistence))
-                }
-                ReplyTime::AfterWrite { ticket } => {
-                    let deferred =
-                        DeferredReply { ticket, since: now, verdicts: batch_verdicts, reply_to };
-                    self.awaiting_store.push_back(deferred);
-                }
+
+            let earlier = batch.verdicts.len();
+            batch.verdicts.extend(verdicts.by_ref().take(decided));
+            for update in returned.into_iter().rev() {
+                batch.updates.push_front(update);
+            }
+
+            // A feed's follower sends the rest again, after the update that had no memory.
+            let is_from_feed = batch.updates.front().is_some_and(|update| update.is_from_feed);
+            if is_from_feed && first_deferral(&batch.verdicts[earlier..]).is_some() {
+                batch.updates.clear();
+            }
+
+            if batch.updates.is_empty() && unfinished.is_empty() {
+                self.acknowledge(batch, now, effects);
+            } else {
+                unfinished.push(batch);
+            }
+        }
+
+        for batch in unfinished.into_iter().rev() {
+            self.dispatched -= 1;
+            self.pending_edits += batch.edits;
+            self.pending.push_front(batch);
+        }
+        self.pending_edits_gauge.set(self.pending_edits);
+    }
+
+    /// Replies to a batch that has all its verdicts, now or once it is persisted.
+    fn acknowledge(&mut self, batch: Batch, now: Moment, effects: &mut Vec<Effect>) {
+        let Batch { verdicts, reply_to, .. } = batch;
+        match self.store.reply_time(&verdicts, now) {
+            ReplyTime::Now(persistence) => effects.push(reply(reply_to, verdicts, persistence)),
+            ReplyTime::AfterWrite { ticket } => {
+                self.awaiting_store.push_back(DeferredReply {
+                    ticket,
+                    since: now,
+                    verdicts,
+                    reply_to,
+                });
             }
         }
     }
@@ -252,10 +326,9 @@ impl UpdateLog {
 
     /// Replies with `error` to the sender of every batch of updates that is queued or on a worker.
     pub(crate) fn reject_all(&mut self, error: &NodeError, effects: &mut Vec<Effect>) {
-        let pending = self.pending.drain(..).map(|batch| batch.reply_to);
-        let undecided = self.in_flight.drain(..).map(|batch| batch.reply_to).chain(pending);
-        effects
-            .extend(undecided.map(|reply_to| Effect::ReplyToUpdates(reply_to, Err(error.clone()))));
+        let in_flight = self.in_flight.drain(..).map(|dispatched| dispatched.batch);
+        let undecided = in_flight.chain(self.pending.drain(..));
+        effects.extend(undecided.map(|batch| batch.fail(error.clone())));
         self.pending_edits = 0;
         self.pending_edits_gauge.set(0);
     }
@@ -270,6 +343,14 @@ impl UpdateLog {
     pub(crate) fn in_flight_since(&self) -> Moment {
         self.in_flight_since
     }
+}
+
+/// Returns the index of the first update that may fit later, and the limit that keeps it out now.
+pub(crate) fn first_deferral(verdicts: &[UpdateVerdict]) -> Option<(usize, Overload)> {
+    verdicts.iter().enumerate().find_map(|(index, verdict)| {
+        let overload = verdict.memory_overload().filter(|overload| !overload.is_permanent())?;
+        Some((index, overload))
+    })
 }
 
 fn reply(

@@ -13,9 +13,12 @@ use std::time::Duration;
 
 use weir_policy::durability::{self, Durability, Persistence, StoreActivity};
 use weir_policy::stored_bytes::{checkpoint_bytes, network_bytes, network_edit_bytes};
+use weir_protocol::alarms::LoggedAlarms;
 use weir_protocol::feeds::FeedCursor;
 use weir_protocol::status::SessionDurability;
-use weir_protocol::storage::record::{Checkpoint, CloseMarker, SessionRecord, UpdateRecord};
+use weir_protocol::storage::record::{
+    Checkpoint, CloseMarker, LoggedUpdates, SessionRecord, UpdateRecord,
+};
 use weir_protocol::stream::frame::EndReason;
 use weir_runtime::moment::Moment;
 use weir_solver::Options;
@@ -234,7 +237,8 @@ impl UpdateLog {
         store.checkpoint_bytes = checkpoint_bytes(b.len(), matrix.nnz())
             + network_bytes(network.as_ref())
             + rounding.memory_bytes()
-            + reports.memory_bytes();
+            + reports.memory_bytes()
+            + record.alarms.memory_bytes();
         store.logged_bytes = 0;
         store.wants_checkpoint = false;
 
@@ -251,23 +255,24 @@ impl UpdateLog {
         effects.push(Effect::Persist { ticket, record: StoreWrite::Checkpoint(Box::new(record)) });
     }
 
-    /// Appends accepted updates and moved feed cursors to the stored log. Does nothing after a
-    /// failure, until the next checkpoint.
+    /// Appends accepted updates, moved feed cursors and new alarms to the stored log. Does nothing after
+    /// a failure, until the next checkpoint.
     pub(crate) fn persist_updates(
         &mut self,
-        updates: Vec<UpdateRecord>,
-        cursors: Vec<FeedCursor>,
+        logged: LoggedUpdates,
         now: Moment,
         effects: &mut Vec<Effect>,
     ) {
         let store = &mut self.store;
-        let is_empty = updates.is_empty() && cursors.is_empty();
+        let LoggedUpdates { updates, cursors, alarms: LoggedAlarms { alarms, .. } } = &logged;
+        let is_empty = updates.is_empty() && cursors.is_empty() && alarms.is_empty();
         if is_empty || store.checkpoint_ticket.is_none() {
             return;
         }
 
         let edits: usize = updates.iter().map(|update| update.delta.len().max(1)).sum();
-        store.logged_bytes += record_bytes(&updates, edits, &cursors);
+        store.logged_bytes += record_bytes(updates, edits, cursors);
+        store.logged_bytes += alarms.iter().map(|alarm| alarm.memory_bytes()).sum::<u64>();
         let is_checkpoint_due =
             durability::needs_checkpoint(store.logged_bytes, store.checkpoint_bytes);
         // Wait until the previous checkpoint has been written.
@@ -277,7 +282,7 @@ impl UpdateLog {
         if !cursors.is_empty() {
             store.cursor_ticket = ticket;
         }
-        effects.push(Effect::Persist { ticket, record: StoreWrite::Updates(updates, cursors) });
+        effects.push(Effect::Persist { ticket, record: StoreWrite::Updates(logged) });
     }
 
     /// Writes the close marker with the last frame's sequence number, so that subscribers can

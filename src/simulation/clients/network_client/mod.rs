@@ -1,7 +1,8 @@
 //! The simulated client of a network. It sends storms of outages, reconnections and other updates
-//! through random nodes, while it watches and queries the outputs. Between storms it leaves, so that
+//! through random nodes, while it watches and queries the outputs, and reads the alarms. Between storms it leaves, so that
 //! the session can be evicted. Each result is recomputed for the version that it names.
 
+mod alarms;
 pub(crate) mod checks;
 mod readers;
 
@@ -9,11 +10,12 @@ use std::cell::{Cell, RefCell};
 use std::time::Duration;
 
 use futures_util::FutureExt;
-use futures_util::future::join3;
+use futures_util::future::join4;
 use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 use weir_policy::ids::{SessionId, SystemVersion, UpdateKey, UpdateSource};
 use weir_policy::invariants::Invariant;
+use weir_protocol::alarms::Alarm;
 use weir_protocol::stream::watch::Watch;
 use weir_runtime::clock::Clock;
 use weir_runtime::tasks::race;
@@ -22,7 +24,7 @@ use weir_session::error::NodeError;
 use weir_session::messages::UpdateVerdicts;
 use weir_session::prepared::PreparedSession;
 use weir_session::solve::{SourcedUpdate, UpdateVerdict};
-use weir_solver::{OutputSelection, Update};
+use weir_solver::OutputSelection;
 
 use crate::checks::edge_table::EdgeTable;
 use crate::checks::findings::{LossCause, SharedFindings};
@@ -42,6 +44,9 @@ const POLL_INTERVAL: Duration = Duration::from_millis(10);
 const WATCH_TIMEOUT: Duration = Duration::from_secs(5);
 /// Probability that a storm pauses after an update until the watches have caught up.
 const CATCH_UP_PROBABILITY: f64 = 0.25;
+/// Probability that a request has several updates, and the most that it then has.
+const BATCH_PROBABILITY: f64 = 0.25;
+const MAX_BATCH: u64 = 4;
 /// Dead band of the watch of the limits.
 const DEAD_BAND: f64 = 0.02;
 
@@ -69,12 +74,16 @@ struct NetworkSession<'a> {
     /// The updates that were acknowledged as durable, in order.
     durable: RefCell<Vec<DurableUpdate>>,
     observations: RefCell<Vec<Observation>>,
+    /// The alarms that the client has read, from the first.
+    alarms: RefCell<Vec<Alarm>>,
     is_gone: Cell<bool>,
 }
 
 #[derive(Clone)]
 struct DurableUpdate {
     update: SourcedUpdate,
+    /// The number of the last update that was sent in the same request.
+    batch_end: usize,
     acknowledgement: Acknowledgement,
 }
 
@@ -115,6 +124,7 @@ impl NetworkClient {
             tables: RefCell::new(vec![self.table.clone()]),
             durable: RefCell::default(),
             observations: RefCell::default(),
+            alarms: RefCell::default(),
             is_gone: Cell::new(false),
         };
 
@@ -130,6 +140,7 @@ impl NetworkClient {
             session.check(&observation);
         }
         Box::pin(session.check_last_update()).await;
+        Box::pin(session.check_alarms()).await;
         updates - remaining()
     }
 
@@ -151,19 +162,23 @@ impl NetworkSession<'_> {
         let limits = Watch { outputs: OutputSelection::Limited, dead_band: DEAD_BAND };
         let states = Reported::default();
         let values = Reported::default();
-        let reading = join3(
+        let reading = join4(
             Box::pin(self.watch(limits, &states, ChaCha8Rng::from_rng(rng))),
             Box::pin(self.watch(listed, &values, ChaCha8Rng::from_rng(rng))),
             Box::pin(self.query(ChaCha8Rng::from_rng(rng))),
+            Box::pin(self.follow_alarms(ChaCha8Rng::from_rng(rng))),
         );
 
         let sending = async {
-            for number in 1..=updates {
-                let mut table = self.latest_table();
-                let update = table.change(rng, self.client.costs.magnitude);
-                self.tables.borrow_mut().push(table);
-                Box::pin(self.deliver(update)).await;
-                if number == updates || rng.random_bool(CATCH_UP_PROBABILITY) {
+            let mut remaining = updates;
+            while remaining > 0 {
+                let is_batch = rng.random_bool(BATCH_PROBABILITY);
+                let count =
+                    if is_batch { rng.random_range(2..=MAX_BATCH).min(remaining) } else { 1 };
+                let batch = Vec::from_iter((0..count).map(|_| self.next_update(rng)));
+                Box::pin(self.deliver(batch)).await;
+                remaining -= count;
+                if remaining == 0 || rng.random_bool(CATCH_UP_PROBABILITY) {
                     self.await_watches(&states, &values).await;
                 }
             }
@@ -172,35 +187,47 @@ impl NetworkSession<'_> {
         race(sending, reading.map(drop)).await;
     }
 
-    /// Retries an update until it is acknowledged as durable.
-    async fn deliver(&self, update: Update) {
-        let NetworkClient { label, clock, .. } = self.client;
-        let number = self.durable.borrow().len() + 1;
+    /// Makes a random change of the latest network, and returns the update for it.
+    fn next_update(&self, rng: &mut ChaCha8Rng) -> SourcedUpdate {
+        let mut table = self.latest_table();
+        let update = table.change(rng, self.client.costs.magnitude);
+        let mut tables = self.tables.borrow_mut();
+        let key = UpdateKey::Sequence(tables.len() as u64);
+        tables.push(table);
+        let source = UpdateSource { node: self.client.label.clone(), key, sent_at: None };
+        SourcedUpdate::new(update, Some(source))
+    }
+
+    /// Retries a batch of updates until all are acknowledged as durable.
+    async fn deliver(&self, batch: Vec<SourcedUpdate>) {
+        let clock = &self.client.clock;
+        let batch_end = self.durable.borrow().len() + batch.len();
         let sent_at = clock.now();
-        let key = UpdateKey::Sequence(number as u64);
-        let source = UpdateSource { node: label.clone(), key, sent_at: None };
-        let update = SourcedUpdate::new(update, Some(source));
+        let as_durable = |UpdateVerdicts { verdicts, persistence }| -> Option<Vec<_>> {
+            let acknowledge = |(update, verdict): (&SourcedUpdate, &UpdateVerdict)| {
+                let acknowledgement = Acknowledgement::for_verdict(verdict, persistence, sent_at)?;
+                let durable = DurableUpdate { update: update.clone(), batch_end, acknowledgement };
+                acknowledgement.is_durable.then_some(durable)
+            };
+            batch.iter().zip(&verdicts).map(acknowledge).collect()
+        };
+
         while self.is_intact() {
-            let response = self.send(number, &update).await;
-            let acknowledgement =
-                response.and_then(|response| Acknowledgement::new(&response, sent_at));
-            if let Some(acknowledgement) = acknowledgement
-                && acknowledgement.is_durable
+            if let Some(durable) = self.send(batch_end, &batch).await.and_then(as_durable)
                 && self.is_intact()
             {
-                self.durable.borrow_mut().push(DurableUpdate { update, acknowledgement });
-                return;
+                return self.durable.borrow_mut().extend(durable);
             }
             clock.sleep(POLL_INTERVAL).await;
         }
     }
 
-    /// Sends an update once. Returns `None` if it gets no verdict.
-    async fn send(&self, number: usize, update: &SourcedUpdate) -> Option<UpdateVerdicts> {
+    /// Sends a batch once, whose last update has this `number`. Returns `None` if it gets no verdicts.
+    async fn send(&self, number: usize, batch: &[SourcedUpdate]) -> Option<UpdateVerdicts> {
         let NetworkClient { label, machines, clock, trace, .. } = self.client;
         let process = machines.process().await;
         let session = self.session;
-        let request = process.node.apply_updates(session, vec![update.clone()]);
+        let request = process.node.apply_updates(session, batch.to_vec());
         let request_label = || Label::new("Update").detail(format!("update {number}"));
         let response = machines.request(&process, Some(session), request_label, request).await?;
         if let Err(NodeError::UnknownSession(_) | NodeError::RestoreFailed { .. }) = response {
@@ -211,12 +238,10 @@ impl NetworkSession<'_> {
         }
         let response = response
             .ok()
-            .filter(|response| response.verdicts != [UpdateVerdict::OutcomeUnknown])?;
-        trace.log(
-            clock.now(),
-            label,
-            format!("update {number} {}", response.verdicts[0].describe()),
-        );
+            .filter(|response| !response.verdicts.contains(&UpdateVerdict::OutcomeUnknown))?;
+        for (number, verdict) in (number + 1 - batch.len()..).zip(&response.verdicts) {
+            trace.log(clock.now(), label, format!("update {number} {}", verdict.describe()));
+        }
         Some(response)
     }
 
@@ -224,11 +249,15 @@ impl NetworkSession<'_> {
     async fn check_last_update(&self) {
         let number = self.durable.borrow().len();
         let last = self.durable.borrow().last().cloned();
-        let Some(DurableUpdate { update, acknowledgement }) = last else { return };
+        let Some(DurableUpdate { update, acknowledgement, .. }) = last else { return };
 
         let survivor = UpdateVerdict::Duplicate { system_version: acknowledgement.version };
         while self.is_intact() {
-            match self.send(number, &update).await.filter(|_| self.is_intact()) {
+            match self
+                .send(number, std::slice::from_ref(&update))
+                .await
+                .filter(|_| self.is_intact())
+            {
                 Some(response) if response.verdicts == [survivor.clone()] => {
                     return self.record(Invariant::AcknowledgedUpdatesSurvive, Ok(()));
                 }
@@ -279,7 +308,7 @@ impl NetworkSession<'_> {
     }
 
     /// Compares a result with the network of its version. A version that no acknowledgement names
-    /// comes from a restore or a lost write, and may include the update that was then in flight.
+    /// comes from a restore or a lost write, and may include updates of the batch that was then in flight.
     fn check(&self, observation: &Observation) {
         let Observation { invariant, version, min_updates, compare } = observation;
         let tables = self.tables.borrow();
@@ -290,13 +319,15 @@ impl NetworkSession<'_> {
         let last_included = durable[..updates].last();
         let last_version =
             last_included.map_or(SystemVersion(0), |sent| sent.acknowledgement.version);
-        let in_flight = tables.get(updates + 1).filter(|_| last_version != *version);
+        let batch_end = durable.get(updates).map_or(tables.len() - 1, |next| next.batch_end);
+        let in_flight =
+            if last_version == *version { &[] } else { &tables[updates + 1..=batch_end] };
 
         let comparison = if updates < *min_updates {
             Err(format!("it lacks update {min_updates}, which was acknowledged before"))
         } else {
             match compare(&tables[updates]) {
-                Err(_) if in_flight.is_some_and(|table| compare(table).is_ok()) => Ok(()),
+                Err(_) if in_flight.iter().any(|table| compare(table).is_ok()) => Ok(()),
                 comparison => comparison,
             }
         };

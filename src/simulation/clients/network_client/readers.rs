@@ -185,7 +185,7 @@ impl NetworkSession<'_> {
     }
 
     /// Sleeps for a random time. Short pauses are the most frequent.
-    async fn pause(&self, rng: &mut ChaCha8Rng) {
+    pub(super) async fn pause(&self, rng: &mut ChaCha8Rng) {
         self.client.clock.sleep(MAX_PAUSE.mul_f64(rng.random::<f64>().powi(3))).await;
     }
 }

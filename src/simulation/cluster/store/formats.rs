@@ -3,6 +3,7 @@
 use weir_policy::formats::Feature;
 use weir_policy::ids::{NodeId, SessionId};
 use weir_policy::invariants::Invariant::FeaturesWaitForUpgrades;
+use weir_protocol::alarms::AlarmRules;
 use weir_protocol::storage::record::{SessionRecord, UpdateRecord, updates_from_bytes};
 use weir_solver::Network;
 use weir_store::StorageError;
@@ -63,6 +64,7 @@ fn checkpoint_uses(feature: Feature, record: &SessionRecord) -> bool {
     let network = record.checkpoint.network.as_ref();
     match feature {
         Feature::Networks => network.is_some(),
+        Feature::Alarms => record.stream.alarms != AlarmRules::default(),
         Feature::Inputs => {
             record.stream.min_reporters.is_some() || network.is_some_and(Network::has_inputs)
         }
@@ -72,6 +74,7 @@ fn checkpoint_uses(feature: Feature, record: &SessionRecord) -> bool {
 fn update_uses(feature: Feature, update: &UpdateRecord) -> bool {
     match feature {
         Feature::Networks => update.delta.network_edits().is_some(),
+        Feature::Alarms => false,
         Feature::Inputs => {
             update.delta.input_edits().is_some()
                 || update.report.as_ref().is_some_and(|report| !report.inputs.is_empty())

@@ -1,6 +1,7 @@
 //! Tests of the names, the status and the persistence of sessions.
 
 mod acknowledgements;
+mod alarms;
 mod backup;
 mod damage;
 mod full_disk;

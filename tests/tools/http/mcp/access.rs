@@ -49,11 +49,12 @@ fn permissions_decide_the_tools_and_tenants_are_separate() {
             "read_entries",
             "what_if",
             "sensitivities",
+            "list_alarms",
             "list_sessions"
         ])
     );
     assert_eq!(names(&meter), json!(["update_session"]));
-    assert_eq!(owner.tools.len(), 9);
+    assert_eq!(owner.tools.len(), 10);
     assert!(!json!(owner.tools).to_string().contains("_file"));
 
     let solved = owner.ok(SOLVE, small_system(json!({ "session_id": "grid" })));

@@ -7,6 +7,7 @@ use std::process::Command;
 use serde_json::{Value, json};
 
 use super::{Client, MAX_RESULT_CHARS, ROOT, values};
+use crate::support::http::alarms::{excursions, summary, two_lines};
 use crate::support::http::client::post_json;
 use crate::support::http::mcp::{SOLVE, small_system};
 use crate::support::http::server::TestServer;
@@ -59,6 +60,7 @@ fn tools_have_a_stable_order_and_self_contained_schemas() {
         ["read_entries", true],
         ["what_if", true],
         ["sensitivities", true],
+        ["list_alarms", true],
         ["list_sessions", true],
         ["delete_session", false],
     ]);
@@ -106,6 +108,26 @@ fn network_is_screened_and_updated_by_name() {
     assert_eq!((&worst[0]["index"], worst.as_array().unwrap().len()), (&json!(299), 10));
 
     client.fails("sensitivities", json!({ "session_id": "s", "output": "spru" }), &["`spur`"]);
+}
+
+#[test]
+fn latest_alarms_are_listed_and_earlier_ones_on_request() {
+    let mut client = Client::stdio(ROOT);
+    let mut grid = two_lines(json!({}));
+    grid["options"] = json!({});
+    grid["session_id"] = "s".into();
+    client.ok(SOLVE, grid);
+    for mut update in excursions(11).as_array().unwrap().clone() {
+        update["session_id"] = "s".into();
+        client.ok("update_session", update);
+    }
+
+    let first_of =
+        |list: Value| (summary(&list["alarms"][0]), list["alarms"].as_array().unwrap().len());
+    let latest = client.ok("list_alarms", json!({ "session_id": "s" }));
+    assert_eq!(first_of(latest), ("3: L2 100.00 violated".to_owned(), 20));
+    let earlier = client.ok("list_alarms", json!({ "session_id": "s", "after": 1 }));
+    assert_eq!(first_of(earlier), ("2: L2 50.00 within".to_owned(), 20));
 }
 
 #[test]

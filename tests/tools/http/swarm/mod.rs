@@ -1,6 +1,7 @@
 //! Cluster tests with real server processes that share a Redis store. This file covers Redis
 //! outages and misconfiguration.
 
+mod alarms;
 mod certificates;
 mod clients;
 mod consistency;

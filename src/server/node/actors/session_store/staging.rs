@@ -2,9 +2,8 @@
 
 use weir_policy::durability;
 use weir_policy::ids::SessionId;
-use weir_protocol::feeds::FeedCursor;
 use weir_protocol::storage::record::{
-    CloseMarker, SessionRecord, UpdateRecord, close_marker_to_bytes, updates_to_bytes,
+    CloseMarker, LoggedUpdates, SessionRecord, close_marker_to_bytes, updates_to_bytes,
 };
 use weir_session::messages::{Persist, StoreWrite};
 use weir_store::{StorageError, StorageWrite};
@@ -49,9 +48,9 @@ impl SessionStore {
                 self.unwritten.close(&marker);
                 marker
             }
-            StoreWrite::Updates(updates, cursors) => {
+            StoreWrite::Updates(logged) => {
                 self.unwritten.forget(session);
-                encode_updates(session, ticket, &updates, &cursors)
+                encode_updates(session, ticket, &logged)
             }
         };
 
@@ -82,15 +81,10 @@ fn encode_close_marker(session: SessionId, marker: CloseMarker) -> StorageWrite 
     StorageWrite::Updates { session, number: CLOSE_MARKER_NUMBER, version: None, record }
 }
 
-fn encode_updates(
-    session: SessionId,
-    ticket: u64,
-    updates: &[UpdateRecord],
-    cursors: &[FeedCursor],
-) -> StorageWrite {
-    let record = updates_to_bytes(session, updates, cursors);
+fn encode_updates(session: SessionId, ticket: u64, logged: &LoggedUpdates) -> StorageWrite {
+    let record = updates_to_bytes(session, logged);
     // Number the record by ticket, not by version: a cursor also advances past updates that create
     // no version.
-    let version = updates.last().map(|update| update.version);
+    let version = logged.updates.last().map(|update| update.version);
     StorageWrite::Updates { session, number: ticket, version, record }
 }

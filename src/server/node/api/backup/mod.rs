@@ -50,7 +50,7 @@ impl Node {
         let roster = Box::pin(self.roster_for_export(&record)).await?;
         let environment = &self.inner.environment;
         let header = BackupHeader::new(environment.clock.wall());
-        let mut memory = self.reserve_for_export(record.checkpoint.encoding_bytes())?;
+        let mut memory = self.reserve_for_export(record.encoding_bytes())?;
         let encode = move || -> Result<_, MemoryError> {
             let line = encode_session(record, &roster, &mut memory)?;
             memory.resize(2 * line.len() as u64)?;

@@ -93,7 +93,7 @@ impl Node {
         record: SessionRecord,
     ) -> Result<SessionRecord, NodeError> {
         let session = record.session;
-        let memory = self.reserve_for_export(2 * record.checkpoint.encoding_bytes())?;
+        let memory = self.reserve_for_export(2 * record.encoding_bytes())?;
         let current = self.with_backlog(record, memory).await?;
         current.map_err(|error| NodeError::ExportFailed {
             session,

@@ -138,12 +138,21 @@ impl Node {
             Query::Agents(_) if self.caller.session_scope.is_some() => {
                 return Ok(QueryResult::Agents(Box::default()));
             }
-            // These wait for a version or have a time budget.
-            Query::Solution(_) | Query::Entries(_) => self.ask(session, query).await?,
+            // These wait for a version or an alarm, or have a time budget.
+            Query::Solution(_) | Query::Entries(_) | Query::Alarms(_) => {
+                self.ask(session, query).await?
+            }
             query => Box::pin(self.within_copy_timeout(self.ask(session, query))).await?,
         };
-        if let QueryResult::Solution(read) = &mut result {
-            self.add_node_status(&mut read.status);
+        match &mut result {
+            QueryResult::Solution(read) => self.add_node_status(&mut read.status),
+            // The holder of a signed link must not learn the names of agents and senders.
+            QueryResult::Alarms(list) if self.caller.session_scope.is_some() => {
+                for alarm in &mut list.alarms {
+                    Arc::make_mut(alarm).source = None;
+                }
+            }
+            _ => {}
         }
         Ok(result)
     }

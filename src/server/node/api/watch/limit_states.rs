@@ -1,9 +1,13 @@
 //! What a watch has reported, and which outputs it must therefore report next.
 
+use std::mem::take;
 use std::sync::Arc;
 
+use weir_policy::ids::SystemVersion;
 use weir_policy::request_memory::{MemoryError, Purpose, Reservation};
+use weir_protocol::alarms::Alarm;
 use weir_protocol::network::outputs::BYTES_PER_OUTPUT;
+use weir_protocol::stream::frame::Frame;
 use weir_protocol::stream::watch::{Watch, WatchedOutputs};
 use weir_solver::advanced::{Alerts, Observation, WatchRules};
 use weir_solver::{LimitState, OutputSelection, OutputValue};
@@ -25,6 +29,8 @@ pub(crate) struct LimitStates {
     alerts: Alerts,
     alerts_memory: Reservation,
     previous: Option<SharedOutputs>,
+    /// Whether the next frame must say that changes before it may be missing.
+    has_missed_changes: bool,
 }
 
 impl LimitStates {
@@ -37,6 +43,7 @@ impl LimitStates {
             alerts: Alerts::default(),
             alerts_memory,
             previous: None,
+            has_missed_changes: false,
         }
     }
 
@@ -60,13 +67,65 @@ impl LimitStates {
         let mut memory = node.reserve(Purpose::Response, frame_bytes)?;
         self.alerts_memory.resize(alert_bytes)?;
 
-        let outputs = self.update(shared, finality);
+        let missed_changes = take(&mut self.has_missed_changes);
+        let outputs = self.update(shared, finality).or(missed_changes.then(Vec::new));
         self.alerts_memory.shrink_to(bytes(self.alerts.names()));
         Ok(outputs.map(|outputs| {
             memory.shrink_to(bytes(outputs.iter().map(|output| &output.name)));
             let doubtful_inputs = shared.result.doubtful_inputs;
-            WatchedOutputs { outputs, doubtful_inputs, memory: Some(Arc::new(memory)) }
+            WatchedOutputs {
+                outputs,
+                doubtful_inputs,
+                missed_changes,
+                memory: Some(Arc::new(memory)),
+            }
         }))
+    }
+
+    /// Makes the next frame say that changes before it may be missing.
+    pub(crate) fn mark_missed(&mut self) {
+        self.has_missed_changes = true;
+    }
+
+    /// Returns the frames for the `alarms` of versions that no read has seen, each with its version.
+    ///
+    /// # Errors
+    /// Fails, and changes nothing, if the frames or the alerts may not fit into the caller's budget.
+    pub(crate) fn replay(
+        &mut self,
+        node: &Node,
+        alarms: &[Arc<Alarm>],
+    ) -> Result<Vec<(SystemVersion, WatchedOutputs)>, MemoryError> {
+        let change_bytes = bytes(alarms.iter().filter_map(|alarm| alarm.output.as_ref()));
+        let frame_bytes = change_bytes + (size_of::<Frame>() * alarms.len()) as u64;
+        let memory = Some(Arc::new(node.reserve(Purpose::Response, frame_bytes)?));
+        // The frame that ends all alerts must fit too, or the watch could never continue.
+        let alert_bytes = bytes(self.alerts.names()) + change_bytes;
+        let _room = node.reserve(Purpose::Response, alert_bytes)?;
+        self.alerts_memory.resize(alert_bytes)?;
+
+        let empty = || WatchedOutputs { memory: memory.clone(), ..WatchedOutputs::default() };
+        let mut frames: Vec<(SystemVersion, WatchedOutputs)> = vec![];
+        for alarm in alarms {
+            let Alarm { system_version: version, doubtful_inputs, .. } = **alarm;
+            let change = alarm
+                .output_value()
+                .and_then(|output| self.alerts.observe_one(output, self.dead_band));
+            let Some(output) = change else { continue };
+            match frames.last_mut() {
+                Some((last, frame)) if *last == version => frame.outputs.push(output),
+                _ => frames.push((
+                    version,
+                    WatchedOutputs { outputs: vec![output], doubtful_inputs, ..empty() },
+                )),
+            }
+        }
+        self.alerts_memory.shrink_to(bytes(self.alerts.names()));
+
+        if let Some((_, first)) = frames.first_mut() {
+            first.missed_changes = take(&mut self.has_missed_changes);
+        }
+        Ok(frames)
     }
 
     fn update(&mut self, shared: &SharedOutputs, finality: Finality) -> Option<Vec<OutputValue>> {

@@ -3,29 +3,31 @@
 //! A watch runs on the subscriber's node. It forwards an ordinary subscription, and reads the
 //! outputs whenever the frames announce a new state. Both the stream and the reads follow the
 //! session through evictions and failovers, so the session knows nothing of its watches.
+//!
+//! Reads skip versions. A watch of the limits takes the changes of state in those from the session's alarms.
 
 mod limit_states;
 mod shared_reader;
 
 use std::cell::Cell;
-use std::future::pending;
 use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::sync::Notify;
-use weir_policy::ids::{FrameSequence, SessionId, SessionName, SystemVersion};
+use weir_policy::ids::{FrameSequence, SessionId, SystemVersion};
 use weir_policy::request_memory::Purpose;
 use weir_protocol::problem::{ProblemCategory, ProblemKind};
 use weir_protocol::stream::follow::Follow;
 use weir_protocol::stream::frame::{Frame, FrameBody, StreamError};
-use weir_protocol::stream::published_frames::PublishedFrames;
 use weir_protocol::stream::watch::{Watch, WatchedOutputs};
 use weir_runtime::seeded_bug::SeededBug;
-use weir_runtime::tasks::race;
 use weir_session::error::NodeError;
-use weir_stream::frame_channel::{ClientSocket, FrameReceiver, FrameSender, frame_channel};
+use weir_session::query::{OutputsResult, Since, StateChangesQuery};
+use weir_solver::OutputSelection;
+use weir_stream::frame_channel::{ClientSocket, FrameReceiver};
 
 use crate::Node;
+use crate::api::forwarder::Forwarder;
 use crate::api::watch::limit_states::{Finality, LimitStates};
 use crate::api::watch::shared_reader::SharedReader;
 pub(crate) use crate::api::watch::shared_reader::SharedReaders;
@@ -60,10 +62,7 @@ impl Node {
         let frames = self.subscribe(session, follow, from, socket).await?;
         let Some(watch) = watch else { return Ok(frames) };
 
-        let status = Box::pin(self.status(session)).await?;
-        let name = status.session_id;
-        // A stream starts over if the session has never issued the number before `from`.
-        let from = from.filter(|&from| from <= status.sequence.next());
+        let (forwarder, watched) = self.forwarder(session, from, socket).await?;
 
         let reader = self.inner.output_readers.get(self, session, &watch.outputs)?;
         let first_read = reader.read(self).await?;
@@ -73,36 +72,45 @@ impl Node {
         let outputs = states.advance(self, &first_read, Finality::Final)?;
         let first_report = Report { version, outputs };
 
-        // A stream that resumes has already delivered the frame before `from`.
-        let last_sequence =
-            FrameSequence(from.map_or(0, |FrameSequence(next)| next.saturating_sub(1)));
-        let (sender, watched) = frame_channel(socket);
+        let follows_limits = watch.outputs == OutputSelection::Limited;
+        let missed = forwarder.resumes_from().filter(|_| follows_limits).map(Since::Frame);
         let watcher = Watcher {
             // Within a stream, the `restored` frame reports lost updates.
             node: self.at_least(None),
             session,
-            name,
             reader,
-            sender,
-            last_sequence: Cell::new(last_sequence),
+            unreported: Cell::new(missed.or(follows_limits.then(|| reported(&first_read.result)))),
             reported_settled: Cell::new(converged.then_some(version)),
             is_unsolvable: Cell::new(!converged),
             read_due: Notify::new(),
         };
-        actix_rt::spawn(watcher.run(frames, states, first_report, from));
+        // The first frame has the current states, and the next read adds what the subscriber has missed.
+        if missed.is_some() {
+            watcher.read_due.notify_one();
+        }
+
+        actix_rt::spawn(async move {
+            let report =
+                async |stream: &Forwarder| watcher.report(stream, states, first_report).await;
+            forwarder.run(frames, |frame| watcher.observe(frame), report).await;
+        });
         Ok(watched)
     }
 }
 
-/// The task between a subscription and the socket of a subscriber that watches outputs.
+/// Returns the versions whose final states a watch has reported with `read`.
+fn reported(read: &OutputsResult) -> Since {
+    let SystemVersion(version) = read.system_version;
+    Since::Version(SystemVersion(if read.converged { version } else { version.saturating_sub(1) }))
+}
+
+/// Decides when a subscriber that watches outputs needs a frame.
 struct Watcher {
     node: Node,
     session: SessionId,
-    name: SessionName,
     reader: Arc<SharedReader>,
-    sender: FrameSender,
-    /// Sequence number of the last forwarded frame.
-    last_sequence: Cell<FrameSequence>,
+    /// Where the changes of state begin that have yet to be reported. `None` for a list of outputs.
+    unreported: Cell<Option<Since>>,
     /// The version of the last read, if it was settled.
     reported_settled: Cell<Option<SystemVersion>>,
     /// Whether the session may have given up on its current system.
@@ -112,45 +120,8 @@ struct Watcher {
 }
 
 impl Watcher {
-    async fn run(
-        self,
-        mut frames: FrameReceiver,
-        states: LimitStates,
-        first_report: Report,
-        from: Option<FrameSequence>,
-    ) {
-        let monitor = self.sender.monitor();
-        let streaming = async {
-            // A new stream starts with `session_opened`, which must precede the first report.
-            let has_ended = from.is_none() && !self.forward_batch(&mut frames).await;
-            if !has_ended {
-                let forwarding = async { while self.forward_batch(&mut frames).await {} };
-                race(self.report(states, first_report), forwarding).await;
-            }
-            drop(self);
-            // A draining node waits for the subscription until the socket has written its end.
-            pending().await
-        };
-        race(monitor.closed(), streaming).await;
-    }
-
-    /// Forwards the next batch of frames once the socket has taken the previous one. Returns whether
-    /// the stream continues.
-    async fn forward_batch(&self, frames: &mut FrameReceiver) -> bool {
-        self.sender.drained().await;
-        let Some(batch) = frames.next().await else { return false };
-        for frame in batch.frames() {
-            self.observe(frame);
-        }
-        for published in &batch.0 {
-            self.sender.send(published);
-        }
-        !batch.is_last()
-    }
-
     /// Schedules a read if `frame` announces a state that the last one may not have seen.
     fn observe(&self, frame: &Frame) {
-        self.last_sequence.set(frame.sequence);
         let environment = &self.node.inner.environment;
 
         let is_due = match &frame.body {
@@ -188,18 +159,22 @@ impl Watcher {
     }
 
     /// Reports the outputs whenever they are due and the socket is ready. Never returns.
-    async fn report(&self, mut states: LimitStates, first_report: Report) {
+    async fn report(&self, stream: &Forwarder, mut states: LimitStates, first_report: Report) {
         let mut report = first_report;
         loop {
             let Report { version, outputs } = report;
             if let Some(outputs) = outputs {
-                self.send(version, FrameBody::Outputs(outputs));
+                stream.send(version, FrameBody::Outputs(outputs));
             }
-            report = self.next_report(&mut states, version).await;
+            report = self.next_report(stream, &mut states, version).await;
         }
     }
 
-    async fn read(&self, states: &mut LimitStates) -> Result<Report, NodeError> {
+    async fn read(
+        &self,
+        stream: &Forwarder,
+        states: &mut LimitStates,
+    ) -> Result<Report, NodeError> {
         let shared = self.reader.read(&self.node).await?;
         let version = shared.result.system_version;
         let converged = shared.result.converged;
@@ -208,19 +183,67 @@ impl Watcher {
         } else {
             Finality::Provisional
         };
+        self.report_skipped_versions(stream, states, &shared.result).await?;
         let outputs = states.advance(&self.node, &shared, finality)?;
+        self.unreported.update(|since| since.map(|_| reported(&shared.result)));
         self.reported_settled.set(converged.then_some(version));
         Ok(Report { version, outputs })
     }
 
+    /// Sends a frame for each version before that of `read` in which an unreported state has changed.
+    async fn report_skipped_versions(
+        &self,
+        stream: &Forwarder,
+        states: &mut LimitStates,
+        read: &OutputsResult,
+    ) -> Result<(), NodeError> {
+        let before = read.system_version;
+        let may_have_changes = |since: &Since| match *since {
+            Since::Version(reported) => {
+                read.alarm_version > Some(reported) && reported.0 + 1 < before.0
+            }
+            Since::Frame(_) => read.alarm_version.is_some(),
+        };
+        let Some(since) = self.unreported.get().filter(may_have_changes) else { return Ok(()) };
+
+        let mut next_page = Some(0);
+        while let Some(page) = next_page {
+            let query = StateChangesQuery { since, before, page };
+            let found = Box::pin(self.node.query(self.session, query)).await?;
+            next_page = found.next_page;
+            if found.is_incomplete {
+                states.mark_missed();
+            }
+            // The current states matter more than past ones that may never fit into memory.
+            let Ok(frames) = states.replay(&self.node, &found.alarms) else {
+                states.mark_missed();
+                break;
+            };
+
+            for (version, outputs) in frames {
+                stream.send(version, FrameBody::Outputs(outputs));
+                // If the next page fails, it may have more of this version.
+                let complete = SystemVersion(version.0.saturating_sub(1));
+                self.unreported.set(Some(Since::Version(complete)));
+            }
+            stream.drained().await;
+        }
+        Ok(())
+    }
+
     /// Waits until a read is due and succeeds. An error that can last is sent once, with the
     /// `version` of the last values.
-    async fn next_report(&self, states: &mut LimitStates, version: SystemVersion) -> Report {
+    async fn next_report(
+        &self,
+        stream: &Forwarder,
+        states: &mut LimitStates,
+        version: SystemVersion,
+    ) -> Report {
         let mut has_sent_error = false;
         loop {
             self.read_due.notified().await;
-            self.sender.drained().await;
-            let (kind, detail) = match self.read(states).await {
+            stream.drained().await;
+            let (kind, detail) = match self.read(stream, states).await {
                 Ok(report) => return report,
                 Err(NodeError::Memory(error)) => {
                     self.retry_after(MEMORY_RETRY_DELAY).await;
@@ -239,7 +262,7 @@ impl Watcher {
             if !has_sent_error {
                 has_sent_error = true;
                 let hint = Some("no `outputs` frames are sent until this is fixed".to_owned());
-                self.send(
+                stream.send(
                     version,
                     FrameBody::Error { problem: StreamError { kind, detail, hint } },
                 );
@@ -251,19 +274,5 @@ impl Watcher {
     async fn retry_after(&self, delay: Duration) {
         self.node.inner.environment.clock.sleep(delay).await;
         self.read_due.notify_one();
-    }
-
-    /// Sends a frame that repeats the previous sequence number, so that resuming skips nothing.
-    fn send(&self, system_version: SystemVersion, body: FrameBody) {
-        let environment = &self.node.inner.environment;
-        let frame = Frame {
-            session_id: self.session,
-            name: Some(self.name),
-            sequence: self.last_sequence.get(),
-            timestamp: environment.clock.wall(),
-            system_version,
-            body,
-        };
-        self.sender.send(&Arc::new(PublishedFrames::new(vec![Arc::new(frame)])));
     }
 }

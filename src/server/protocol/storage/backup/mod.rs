@@ -8,6 +8,7 @@
 //! keeps accepting that form, and its parser validates it.
 
 mod agent_keys;
+mod alarms;
 mod error;
 mod feed;
 mod file;

@@ -11,6 +11,8 @@ use weir_solver::Options;
 use weir_solver::advanced::PartialXLimit;
 
 use super::error::BackupError;
+use crate::alarms::{AlarmRules, CheckedVersions};
+use crate::json::is_default;
 use crate::status::whole_milliseconds;
 use crate::stream::options::StreamOptions;
 
@@ -43,6 +45,12 @@ pub(crate) struct BackupOptions {
     agent_time_to_live_ms: Option<u64>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     min_reporters: Option<u16>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    alarm_versions: CheckedVersions,
+    #[serde(default, skip_serializing_if = "is_default")]
+    alarm_dead_band: f64,
+    #[serde(default, skip_serializing_if = "is_default")]
+    alarm_delay_ms: u64,
     swarm_enabled: bool,
     swarm_agreement: Option<f64>,
     verification_enabled: bool,
@@ -78,6 +86,9 @@ impl BackupOptions {
             cost_aggregation: stream.aggregation().as_str().to_owned(),
             agent_time_to_live_ms: stream.agent_time_to_live.map(whole_milliseconds),
             min_reporters: stream.min_reporters,
+            alarm_versions: stream.alarms.versions,
+            alarm_dead_band: stream.alarms.dead_band,
+            alarm_delay_ms: whole_milliseconds(stream.alarms.delay),
             swarm_enabled: stream.swarm_enabled,
             swarm_agreement: stream.swarm_agreement,
             verification_enabled: stream.verification_enabled,
@@ -122,6 +133,11 @@ impl BackupOptions {
             cost_aggregation: Some(parse_name(&self.cost_aggregation)?),
             agent_time_to_live: self.agent_time_to_live_ms.map(Duration::from_millis),
             min_reporters: self.min_reporters,
+            alarms: AlarmRules {
+                versions: self.alarm_versions,
+                dead_band: self.alarm_dead_band,
+                delay: Duration::from_millis(self.alarm_delay_ms),
+            },
             swarm_enabled: self.swarm_enabled,
             swarm_agreement: self.swarm_agreement,
             verification_enabled: self.verification_enabled,

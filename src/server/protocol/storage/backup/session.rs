@@ -14,6 +14,7 @@ use weir_policy::stored_bytes::network_bytes;
 use weir_solver::CsrMatrix;
 
 use super::agent_keys::{BackupAgentKey, decode_agent_keys, encode_agent_keys};
+use super::alarms::BackupAlarms;
 use super::error::BackupError;
 use super::file::{BackupHeader, to_export};
 use super::history::{BackupKeys, BackupReports};
@@ -54,6 +55,8 @@ struct BackupSession {
     agent_keys: Vec<BackupAgentKey>,
     #[serde(default, skip_serializing_if = "BackupRounding::is_empty")]
     rounding_errors: BackupRounding,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    alarms: Option<BackupAlarms>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -150,6 +153,7 @@ impl BackupSession {
             members: encode_members(&reports.members),
             agent_keys: vec![],
             rounding_errors: BackupRounding::new(&rounding),
+            alarms: BackupAlarms::new(&record.alarms),
         }
     }
 
@@ -188,6 +192,7 @@ impl BackupSession {
             stream,
             epochs: EpochHistory::default(),
             checkpoint,
+            alarms: self.alarms.map(BackupAlarms::decode).unwrap_or_default(),
         })
     }
 }
@@ -218,7 +223,7 @@ fn parse_time(text: &str) -> Result<Timestamp, BackupError> {
 }
 
 fn invalid_field(record: &SessionRecord) -> Option<&'static str> {
-    let SessionRecord { options, stream, checkpoint, .. } = record;
+    let SessionRecord { options, stream, checkpoint, alarms, .. } = record;
     let Checkpoint { b, x, network, accepted, reports, .. } = checkpoint;
     let feeds = stream.feeds.iter().take(MAX_FEEDS_PER_SESSION);
     let feeds = BTreeSet::from_iter(feeds.map(|cursor| &cursor.feed));
@@ -231,6 +236,7 @@ fn invalid_field(record: &SessionRecord) -> Option<&'static str> {
         ("time_budget_ms", stream.time_budget <= Some(MAX_TIME_BUDGET)),
         ("linger_ms", stream.linger <= Some(MAX_TIME_BUDGET)),
         ("agent_time_to_live_ms", stream.agent_time_to_live.is_none_or(is_valid_time_to_live)),
+        ("alarms", stream.alarms.is_valid() && alarms.is_valid()),
         ("min_reporters", stream.min_reporters != Some(0)),
         ("swarm_agreement", stream.swarm_agreement.is_none_or(is_fraction)),
         ("feeds", feeds.len() == stream.feeds.len()),

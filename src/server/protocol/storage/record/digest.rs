@@ -9,7 +9,9 @@ use weir_policy::publish_interval::UpdateEvery;
 use weir_solver::advanced::PartialXLimit;
 use weir_solver::{Options, Solver};
 
+use crate::alarms::{AlarmRules, CheckedVersions};
 use crate::feeds::FeedCursor;
+use crate::json::is_default;
 use crate::solve::options::NO_MEMORY_LIMIT;
 use crate::stream::options::StreamOptions;
 
@@ -39,6 +41,7 @@ pub fn request_digest(solver: &Solver, stream: &StreamOptions) -> u128 {
     }
 
     input.add_tagged("min_reporters", stream.min_reporters.map(u32::from));
+    input.add_tagged("alarms", Some(stream.alarms).filter(|rules| !is_default(rules)));
 
     let digest = blake3::hash(input.as_bytes());
     u128::from_le_bytes(std::array::from_fn(|byte| digest.as_bytes()[byte]))
@@ -86,6 +89,7 @@ fn add_stream_options(input: &mut DigestInput, stream: &StreamOptions) {
         cost_aggregation,
         agent_time_to_live: _,
         min_reporters: _,
+        alarms: _,
         swarm_enabled,
         swarm_agreement,
         verification_enabled,
@@ -112,6 +116,17 @@ fn add_stream_options(input: &mut DigestInput, stream: &StreamOptions) {
     input.add(OMITTED).add(OMITTED).add(linger).add(live).add(feeds).add(cost_aggregation);
     input.add(swarm_enabled).add(swarm_agreement).add(verification_enabled);
     input.add(verification_interval.map_or(IMPLIED_VERIFICATION_INTERVAL, NonZeroU64::get));
+}
+
+impl Digested for AlarmRules {
+    fn write(&self, input: &mut DigestInput) {
+        let &Self { versions, dead_band, delay } = self;
+        let versions: u32 = match versions {
+            CheckedVersions::All => 0,
+            CheckedVersions::Latest => 1,
+        };
+        input.add(versions).add(dead_band).add(delay);
+    }
 }
 
 impl Digested for FeedCursor {

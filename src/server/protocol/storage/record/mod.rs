@@ -20,6 +20,7 @@
 //! - The name of a field is never reused, and its type never changes.
 
 mod agents;
+mod alarms;
 mod close_marker;
 mod digest;
 mod earlier;
@@ -59,6 +60,7 @@ use weir_policy::stored_bytes::{checkpoint_bytes, network_bytes};
 use weir_solver::advanced::{RoundingErrors, SolverExt};
 use weir_solver::{CsrMatrix, Network, Options, Solver, Update};
 
+use crate::alarms::AlarmLog;
 use crate::stream::options::StreamOptions;
 use crate::values::timestamp::Timestamp;
 
@@ -80,6 +82,14 @@ pub struct SessionRecord {
     pub stream: StreamOptions,
     pub epochs: EpochHistory,
     pub checkpoint: Checkpoint,
+    pub alarms: AlarmLog,
+}
+
+impl SessionRecord {
+    /// Estimates the memory for exporting this, apart from the text.
+    pub fn encoding_bytes(&self) -> u64 {
+        self.checkpoint.encoding_bytes() + 2 * self.alarms.memory_bytes()
+    }
 }
 
 /// A snapshot of a session's `A`, `b` and `x` at one system version, with its idempotency keys and
@@ -103,7 +113,7 @@ pub struct Checkpoint {
 impl Checkpoint {
     /// Estimates the memory for exporting this, apart from the text. A network is first converted
     /// to its definition.
-    pub fn encoding_bytes(&self) -> u64 {
+    fn encoding_bytes(&self) -> u64 {
         let history_bytes = self.accepted.memory_bytes() + self.reports.memory_bytes();
         checkpoint_bytes(self.b.len(), self.matrix.nnz())
             + 3 * (network_bytes(self.network.as_ref()) + history_bytes)

@@ -9,6 +9,7 @@ use weir_solver::Options;
 use weir_solver::advanced::PartialXLimit;
 
 use super::RecordError;
+use super::alarms::StoredAlarmRules;
 use super::feeds::StoredCursor;
 use super::values::{Array, Nanoseconds, parse_name};
 use crate::stream::follow::Follow;
@@ -49,6 +50,8 @@ pub(super) struct StoredStreamOptions<'a> {
     agent_time_to_live: Option<Nanoseconds>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     min_reporters: Option<u16>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    alarms: Option<StoredAlarmRules>,
     swarm_enabled: bool,
     swarm_agreement: Option<f64>,
     verification_enabled: bool,
@@ -138,6 +141,7 @@ impl<'a> StoredStreamOptions<'a> {
             cost_aggregation,
             agent_time_to_live,
             min_reporters,
+            alarms,
             swarm_enabled,
             swarm_agreement,
             verification_enabled,
@@ -165,6 +169,7 @@ impl<'a> StoredStreamOptions<'a> {
             cost_aggregation: cost_aggregation.unwrap_or_default().as_str(),
             agent_time_to_live: agent_time_to_live.map(Into::into),
             min_reporters,
+            alarms: StoredAlarmRules::new(alarms),
             swarm_enabled,
             swarm_agreement,
             verification_enabled,
@@ -191,6 +196,7 @@ impl<'a> StoredStreamOptions<'a> {
             cost_aggregation: Some(parse_name(self.cost_aggregation)?),
             agent_time_to_live: self.agent_time_to_live.map(Into::into),
             min_reporters: self.min_reporters,
+            alarms: self.alarms.map(StoredAlarmRules::decode).unwrap_or_default(),
             swarm_enabled: self.swarm_enabled,
             swarm_agreement: self.swarm_agreement,
             verification_enabled: self.verification_enabled,

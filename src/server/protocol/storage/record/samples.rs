@@ -61,6 +61,7 @@ pub(super) fn session() -> SessionRecord {
             accepted: idempotency_keys(),
             reports: reports(),
         },
+        alarms: Default::default(),
     }
 }
 
@@ -97,6 +98,7 @@ pub(super) fn stream_options() -> StreamOptions {
         cost_aggregation: Some(CostAggregation::TrimmedMean),
         agent_time_to_live: Some(Duration::from_secs(5)),
         min_reporters: None,
+        alarms: Default::default(),
         swarm_enabled: true,
         swarm_agreement: Some(0.95),
         verification_enabled: false,

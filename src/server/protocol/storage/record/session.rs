@@ -9,6 +9,7 @@ use weir_policy::names::NameKey;
 use weir_solver::{CsrMatrix, Network, NetworkDefinition};
 
 use super::agents::StoredAgents;
+use super::alarms::StoredAlarmLog;
 use super::envelope::{
     Header, Identity, KIND_SESSION, decode_record, encode_record, has_earlier_format,
     intact_identity,
@@ -32,6 +33,8 @@ struct StoredSession<'a> {
     stream: StoredStreamOptions<'a>,
     epochs: StoredEpochs,
     checkpoint: StoredCheckpoint<'a>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    alarms: Option<StoredAlarmLog<'a>>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -72,11 +75,12 @@ impl SessionRecord {
             stream,
             epochs,
             checkpoint,
+            alarms,
         } = self;
         let name = stream.name.as_ref().map(SessionName::as_str);
         let identity = Some(Identity::new(*session, tenant.as_str(), name));
         let has_inputs = checkpoint.network.as_ref().is_some_and(Network::has_inputs);
-        let feature = (has_inputs || stream.min_reporters.is_some()).then_some(Feature::Inputs);
+        let feature = stream.feature().or(has_inputs.then_some(Feature::Inputs));
         let header = Header { identity, ..Header::of_session(*session).requiring(feature) };
 
         let network = checkpoint.network.as_ref().map(Network::definition);
@@ -88,6 +92,7 @@ impl SessionRecord {
             stream: StoredStreamOptions::new(stream),
             epochs: StoredEpochs::new(epochs),
             checkpoint: StoredCheckpoint::new(checkpoint, network.as_ref()),
+            alarms: StoredAlarmLog::new(alarms),
         };
 
         let size_hint = 12 * checkpoint.matrix.nnz() + 20 * checkpoint.b.len() + 2_048;
@@ -119,6 +124,7 @@ impl SessionRecord {
             stream: stored.stream.decode(name)?,
             epochs: stored.epochs.decode(),
             checkpoint: stored.checkpoint.decode()?,
+            alarms: stored.alarms.map(StoredAlarmLog::decode).transpose()?.unwrap_or_default(),
         })
     }
 

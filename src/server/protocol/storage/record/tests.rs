@@ -43,12 +43,15 @@ macro_rules! saved_records {
     };
 }
 
+fn logged(cursors: Vec<crate::feeds::FeedCursor>) -> LoggedUpdates {
+    LoggedUpdates { updates: samples::updates(), cursors, ..Default::default() }
+}
+
 fn encode_samples() -> Records<Vec<u8>> {
-    let updates = samples::updates();
     Records {
         session: samples::session().to_bytes(),
-        updates: updates_to_bytes(session_id(), &updates, &[]),
-        updates_and_cursors: updates_to_bytes(session_id(), &updates, &samples::cursors()),
+        updates: updates_to_bytes(session_id(), &logged(vec![])),
+        updates_and_cursors: updates_to_bytes(session_id(), &logged(samples::cursors())),
         close_marker: close_marker_to_bytes(session_id(), CloseMarker::after(FrameSequence(5_000))),
         feed_update: feed_update_to_bytes(&samples::update(), Some(&samples::source())),
         feed_batch: feed_batch().to_bytes(),
@@ -91,7 +94,6 @@ fn assert_identical<T: Debug>(found: Result<T, RecordError>, expected: T) {
 #[track_caller]
 fn assert_hold_the_samples(records: &Records<impl AsRef<[u8]>>) {
     let id = session_id();
-    let logged = |cursors| LoggedUpdates { updates: samples::updates(), cursors };
     let mut session = samples::session();
     if records.session.as_ref()[VERSION_OFFSET] == 16 {
         session.checkpoint.rounding = RoundingErrors::untracked();
@@ -160,8 +162,9 @@ fn votes_and_silences_round_trip() {
         sent_digest: Some(7),
         ..samples::updates().remove(0)
     }));
-    let logged = updates_from_bytes(session_id(), &updates_to_bytes(session_id(), &updates, &[]));
-    assert_eq!(logged.unwrap().updates, updates);
+    let logged = LoggedUpdates { updates, ..Default::default() };
+    let record = updates_to_bytes(session_id(), &logged);
+    assert_eq!(updates_from_bytes(session_id(), &record), Ok(logged));
     assert_eq!(SessionRecord::from_bytes(session_id(), &session.to_bytes()), Ok(session));
 }
 

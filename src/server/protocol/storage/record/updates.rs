@@ -9,20 +9,24 @@ use weir_policy::ids::{SessionId, SystemVersion, UpdateKey, UpdateSource};
 use weir_solver::Update;
 use weir_solver::advanced::UpdateParts;
 
+use super::alarms::StoredNewAlarms;
 use super::edits::{StoredAssignments, StoredEdits};
 use super::envelope::{Header, KIND_UPDATES, decode_record, encode_record, has_earlier_format};
 use super::feeds::StoredCursor;
 use super::network_edits::StoredNetworkEdits;
 use super::report::{StoredReport, StoredSilence};
 use super::{RecordError, UpdateRecord, earlier};
+use crate::alarms::LoggedAlarms;
 use crate::feeds::FeedCursor;
 
 /// The contents of one record in a session's log.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct LoggedUpdates {
     pub updates: Vec<UpdateRecord>,
     /// The session's feed cursors as of the last update. Empty if none has moved.
     pub cursors: Vec<FeedCursor>,
+    /// The alarms since the previous record. They concern these updates, or earlier ones.
+    pub alarms: LoggedAlarms,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -31,6 +35,8 @@ struct StoredUpdates<'a> {
     updates: Vec<StoredUpdate<'a>>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     cursors: Vec<StoredCursor<'a>>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    alarms: Option<StoredNewAlarms<'a>>,
 }
 
 #[derive(Default, Serialize, Deserialize)]
@@ -70,16 +76,14 @@ struct StoredSource<'a> {
     sent_at: Option<i64>,
 }
 
-/// Encodes consecutive updates of a session as one record. It includes the session's feed `cursors`,
-/// so that both are persisted atomically. O(edits).
-pub fn updates_to_bytes(
-    session: SessionId,
-    updates: &[UpdateRecord],
-    cursors: &[FeedCursor],
-) -> Vec<u8> {
+/// Encodes consecutive updates of a session as one record. It includes the session's feed cursors and
+/// new alarms, so that all are persisted atomically. O(edits + alarms).
+pub fn updates_to_bytes(session: SessionId, logged: &LoggedUpdates) -> Vec<u8> {
+    let LoggedUpdates { updates, cursors, alarms } = logged;
     let stored = StoredUpdates {
         updates: updates.iter().map(StoredUpdate::from_record).collect(),
         cursors: cursors.iter().map(StoredCursor::new).collect(),
+        alarms: StoredNewAlarms::new(alarms),
     };
     let edits: usize = updates.iter().map(|update| update.delta.len()).sum();
     let size_hint = 17 * edits + 128 * (updates.len() + cursors.len()) + 64;
@@ -100,11 +104,12 @@ pub fn updates_from_bytes(session: SessionId, bytes: &[u8]) -> Result<LoggedUpda
     if has_earlier_format(bytes) {
         return earlier::decode_updates(session, bytes);
     }
-    let (_, StoredUpdates { updates, cursors }) =
+    let (_, StoredUpdates { updates, cursors, alarms }) =
         decode_record(KIND_UPDATES, Some(session), bytes)?;
     Ok(LoggedUpdates {
         updates: updates.into_iter().map(StoredUpdate::decode).collect::<Result<_, _>>()?,
         cursors: cursors.into_iter().map(StoredCursor::decode).collect::<Result<_, _>>()?,
+        alarms: alarms.map(StoredNewAlarms::decode).unwrap_or_default(),
     })
 }
 

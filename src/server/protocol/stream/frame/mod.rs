@@ -29,6 +29,7 @@ pub use solution::{Estimates, Solution};
 use weir_policy::ids::{FrameSequence, SessionId, SessionName, SystemVersion};
 pub use x_partial::XPartial;
 
+use crate::alarms::AlarmList;
 use crate::stream::watch::WatchedOutputs;
 use crate::values::timestamp::Timestamp;
 use crate::verification::VerificationResult;
@@ -104,6 +105,9 @@ pub enum FrameBody {
     /// `sequence` that precedes the latest `iteration_update`, which follows it.
     Snapshot(Solution),
     Outputs(WatchedOutputs),
+    /// The next alarms, for a subscriber with `alarms_after`. The frame repeats the previous `sequence`,
+    /// and has the `system_version` of its last alarm.
+    Alarms(AlarmList),
     Estimates(Box<Estimates>),
     /// A reconnecting subscriber missed frames that are no longer buffered. Those that the session
     /// retains, such as setups, method changes and errors, are sent before this frame, which has
@@ -152,6 +156,7 @@ impl FrameBody {
             Self::Solution(_) => "solution",
             Self::Snapshot(_) => "snapshot",
             Self::Outputs(_) => "outputs",
+            Self::Alarms(_) => "alarms",
             Self::Estimates(_) => "estimates",
             Self::Gap(_) => "gap",
             Self::Restored(_) => "restored",

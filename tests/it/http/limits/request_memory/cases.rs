@@ -168,6 +168,7 @@ fn reads() -> Vec<Case> {
         Case { clients: 1, ..Case::new("GET /api/v1/sessions/{id}/picture", "", OK) },
         Case { clients: 4, ..Case::new("GET /api/v1/sessions/{id}/outputs", "", OK).for_star() },
         Case { clients: 4, ..Case::new("GET /api/v1/sessions/{id}/inputs", "", OK).for_meters() },
+        Case { clients: 4, ..Case::new("GET /api/v1/sessions/{id}/alarms", "", OK).for_star() },
         Case { clients: 4, ..Case::new("GET /api/v1/sessions/{id}/export", "", OK) },
         // This server has no validators. With them, `x` is sent like a solution.
         Case::new("GET /api/v1/sessions/{id}/certificate?include_solution=1", "", "not-certified"),

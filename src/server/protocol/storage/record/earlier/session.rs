@@ -21,6 +21,7 @@ use weir_solver::{Network, Options};
 use super::agents::{OldReports, OldValues};
 use super::network::OldNetwork;
 use super::{OldCursor, check_session, decode, decode_cursors, is_format_12};
+use crate::alarms::{AlarmLog, AlarmRules};
 use crate::storage::record::envelope::KIND_SESSION;
 use crate::storage::record::session::{parse_session_name, square_matrix};
 use crate::storage::record::values::parse_name;
@@ -198,6 +199,7 @@ impl<Agents> OldSession<Agents> {
             stream: stream.decode(name, additional)?,
             epochs: EpochHistory { survivors, oldest, current },
             checkpoint: checkpoint.decode(rounding, convert_agents(agents))?,
+            alarms: AlarmLog::default(),
         })
     }
 }
@@ -244,6 +246,7 @@ impl OldStreamOptions {
             cost_aggregation: Some(self.cost_aggregation.into()),
             agent_time_to_live: additional.agent_time_to_live,
             min_reporters: None,
+            alarms: AlarmRules::default(),
             swarm_enabled: self.swarm_enabled,
             swarm_agreement: self.swarm_agreement,
             verification_enabled: self.verification_enabled,

@@ -75,7 +75,7 @@ pub(crate) fn decode_updates(
     } else {
         decode_list::<OldReport>(session, bytes)?
     };
-    Ok(LoggedUpdates { updates, cursors: decode_cursors(cursors)? })
+    Ok(LoggedUpdates { updates, cursors: decode_cursors(cursors)?, ..LoggedUpdates::default() })
 }
 
 fn decode_list<Report: DeserializeOwned + Into<CostReport>>(

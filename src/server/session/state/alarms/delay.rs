@@ -1,0 +1,66 @@
+//! [`DelayedAlarms`]: the changes of state that have yet to last for `alarm_delay_ms`.
+//!
+//! They are not persisted. A restored session finds them again, and their delay starts over.
+
+use std::collections::BTreeMap;
+
+use weir_protocol::alarms::{Alarm, AlarmLog};
+use weir_runtime::moment::Moment;
+
+/// It has at most one alarm per output.
+#[derive(Default)]
+pub(super) struct DelayedAlarms {
+    /// The alarms with their due times, by serial number, which is also the order of those times.
+    queue: BTreeMap<u64, (Moment, Alarm)>,
+    /// The serial number for each output.
+    serials: BTreeMap<String, u64>,
+    next_serial: u64,
+    bytes: u64,
+}
+
+impl DelayedAlarms {
+    /// Delays a change of state until `due`, or cancels the delayed one if the output is back in the state
+    /// that `log` has. An output that moves on to a third state keeps its earlier due time.
+    pub(super) fn observe(&mut self, alarm: Alarm, due: Moment, log: &AlarmLog) {
+        let Some((output, state)) = alarm.new_state() else { return };
+        let earlier = self.serials.get(output).copied().and_then(|serial| {
+            let (due, _) = self.remove(serial)?;
+            Some((serial, due))
+        });
+        if state == log.state(output) {
+            return;
+        }
+
+        let (serial, due) = earlier.unwrap_or((self.next_serial, due));
+        self.next_serial += 1;
+        self.serials.insert(output.to_owned(), serial);
+        self.bytes += entry_bytes(&alarm);
+        self.queue.insert(serial, (due, alarm));
+    }
+
+    pub(super) fn next_due(&self) -> Option<Moment> {
+        self.queue.values().next().map(|(due, _)| *due)
+    }
+
+    /// Takes the oldest alarm, if it is due at `now`.
+    pub(super) fn pop_due(&mut self, now: Moment) -> Option<Alarm> {
+        let (&serial, _) = self.queue.first_key_value().filter(|(_, (due, _))| *due <= now)?;
+        self.remove(serial).map(|(_, alarm)| alarm)
+    }
+
+    fn remove(&mut self, serial: u64) -> Option<(Moment, Alarm)> {
+        let (due, alarm) = self.queue.remove(&serial)?;
+        self.serials.remove(alarm.output.as_deref().unwrap_or_default());
+        self.bytes -= entry_bytes(&alarm);
+        Some((due, alarm))
+    }
+
+    pub(super) fn memory_bytes(&self) -> u64 {
+        self.bytes
+    }
+}
+
+/// The nodes of a B-tree may be half empty, and the name is stored twice.
+fn entry_bytes(alarm: &Alarm) -> u64 {
+    2 * alarm.memory_bytes()
+}
