@@ -246,7 +246,9 @@ def test_watch_warns_while_the_server_lacks_memory(
         warnings.simplefilter("always")
         warnings.showwarning = lambda *_: star.set(0, 2_000)
         star.set(0, 4_000)
-        assert list(next(alerts)) == names[:1]
+        states = {}
+        while [name for name in states if states[name] == "violated"] != names[:1]:
+            states |= {name: output.state for name, output in next(alerts).items()}
 
 
 def test_unknown_names_have_the_closest_match_and_change_nothing(grid: weir.Live) -> None:

@@ -233,6 +233,14 @@ class RemoteLive(Live):
         """See :attr:`weir.server.RemoteLive.session_id`."""
         return await _threads.run(self._server, lambda: self._system.session_id)
 
+    async def alarms(self, after: int = 0) -> list[weir.types.Alarm]:
+        """See :meth:`weir.server.RemoteLive.alarms`."""
+        return await _threads.run(self._server, partial(self._system.alarms, after))
+
+    def follow_alarms(self, after: int = 0) -> AsyncIterator[weir.types.Alarm]:
+        """See :meth:`weir.server.RemoteLive.follow_alarms`."""
+        return self._iterate(partial(self._system.follow_alarms, after))
+
     async def join(
         self, agent: str, *, public_key: bytes | str | None = None, time_to_live: float | None = None
     ) -> None:

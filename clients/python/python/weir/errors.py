@@ -24,6 +24,7 @@ from weir._errors import (
     WeirError,
     WeirWarning,
 )
+from weir._remote.alarms import AlarmsMissed
 
 __all__ = [
     "WeirError",
@@ -47,6 +48,7 @@ __all__ = [
     "SessionExists",
     "SessionNotFound",
     "SessionEnded",
+    "AlarmsMissed",
     "WeirWarning",
 ]
 

@@ -10,9 +10,11 @@ from weir._live.what_if import CaseResult, Island, ViolationCounts, WhatIfResult
 from weir._pagerank import PageRank, TopRanks
 from weir._patch.patch import Patch
 from weir._patch.report import CallSite
+from weir._remote.alarms import Alarm
 from weir._solve import Method, Preconditioner, Undetermined
 
 __all__ = [
+    "Alarm",
     "CallSite",
     "CaseResult",
     "Entries",

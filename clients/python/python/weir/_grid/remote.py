@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from typing import Any, TypeVar, cast
@@ -48,6 +48,9 @@ class RemoteGrid(Grid, RemoteLive):
 
     def _model_of(self, topology: Topology) -> Model:
         return shared_model(topology)
+
+    def _device_names(self) -> Mapping[str, str]:
+        return self._topology.state.devices.given_names
 
     def _follow(self, actual: Model) -> tuple[Topology, Model]:
         if actual.guard is None and not (self._is_foreign or self._model.guard):

@@ -444,8 +444,15 @@ class NetworkMethods:
 
         Notes
         -----
-        Versions are skipped if the consumer falls behind, so a brief violation can be missed. In this process, the
-        iterator solves the latest version itself, and blocks until another thread makes an update that it reports.
+        With `names`, versions can be skipped. In this process, they can be skipped without `names` too, so a brief
+        violation can be missed: the iterator solves the latest version itself, and blocks until another thread makes
+        an update that it reports.
+
+        On a server, a watch of the limits also reports brief violations. A consumer that falls behind gets the latest
+        states, and first the last violation of each output that has ended since. After a reconnection, the current
+        states can be followed by the changes in between, with their earlier versions. If the server no longer has
+        some of those, a :class:`WeirWarning` is issued. To get every change exactly once and in order, use
+        :meth:`RemoteLive.follow_alarms`.
         """
         if as_finite_float("dead_band", dead_band) < 0:
             raise InvalidOption(f"dead_band: expected 0 or more, found {dead_band}", "invalid_request")

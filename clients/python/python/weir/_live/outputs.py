@@ -234,7 +234,7 @@ class ReportedValues(OutputValues):
 
 
 class Watch(Generic[T_co]):
-    """The iterator that :meth:`Live.states` and :meth:`Live.watch` return.
+    """The iterator that :meth:`Live.states`, :meth:`Live.watch` and :meth:`RemoteLive.follow_alarms` return.
 
     It starts when its first item is requested. As a context manager, it calls `stop` on exit.
     """

@@ -19,9 +19,10 @@ from weir._errors import InvalidSystem, SolveError, error_from_problem, warn
 from weir._live import notebook
 from weir._live.inputs import input_values
 from weir._live.names import Id, name_list
-from weir._live.outputs import Document
+from weir._live.outputs import Document, Watch
 from weir._live.system import INACCURATE, Entries, Live, Regroup, Snapshot, Verification, warn_about_block
 from weir._live.what_if import Case
+from weir._remote.alarms import Alarm, AlarmReader
 from weir._remote.certificates import Certificate, request_certificate
 from weir._remote.feeds import FeedCursor, missed_updates_error
 from weir._remote.messages import EntriesResponse, Entry, EntryBound, SolutionResponse
@@ -97,6 +98,46 @@ class RemoteLive(Live):
         """
         self._require_real("be shared")
         return self._session.share()
+
+    def alarms(self, after: int = 0) -> list[Alarm]:
+        """Wait until the current version has been checked against its limits, and return the alarms, oldest first.
+
+        They include those of all earlier updates, unless `alarm_delay` still postpones them.
+
+        Parameters
+        ----------
+        after : int, optional
+            The `id` of the last alarm that the caller already has. By default, all alarms are returned.
+
+        Raises
+        ------
+        AlarmsMissed
+            If the session no longer has all of them. The exception shows how to continue.
+        """
+        return AlarmReader(self._session, after, self._device_names()).read_all()
+
+    def follow_alarms(self, after: int = 0) -> Watch[Alarm]:
+        """Iterate over past and future alarms, until the system is closed.
+
+        Each alarm is yielded exactly once and in order, also through reconnections and failovers. At most 1,000 are
+        buffered for a slow consumer; the others wait on the server.
+
+        Parameters
+        ----------
+        after : int, optional
+            As in :meth:`alarms`.
+
+        Raises
+        ------
+        AlarmsMissed
+            From the iterator, which then ends, if the session no longer has the next alarm. The exception shows how
+            to continue.
+        """
+        return Watch(self, AlarmReader(self._session, after, self._device_names()))
+
+    def _device_names(self) -> Mapping[str, str]:
+        """Return the names of the devices that the outputs belong to. Only a grid has any."""
+        return {}
 
     def join(self, agent: str, *, public_key: bytes | str | None = None, time_to_live: float | None = None) -> None:
         """Make `agent` a member of the system before its first report, which would join too.

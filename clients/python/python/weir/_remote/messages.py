@@ -134,6 +134,7 @@ class _OutputsFrame(_Envelope):
 
 class OutputsFrame(_OutputsFrame, total=False):
     doubtful_inputs: int
+    missed_changes: bool
 
 
 class ErrorFrame(_Envelope):
@@ -278,7 +279,17 @@ class SessionPage(_SessionPage, total=False):
     store_unavailable: bool
 
 
-# Other responses: `costs/response.rs`, `solve/solution.rs` and `queries/entries/`.
+# Other responses: `alarms/`, `costs/response.rs`, `solve/solution.rs` and `queries/entries/`.
+
+
+class _AlarmPage(TypedDict):
+    alarms: list[Document]
+    missed: int
+    last_id: int
+
+
+class AlarmPage(_AlarmPage, total=False):
+    checked_version: int
 
 
 class _Acknowledgement(TypedDict):

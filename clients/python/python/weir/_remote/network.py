@@ -181,6 +181,9 @@ class RemoteWatch(FrameStream[OutputValues]):
     """Streams the `outputs` frames of a session.
 
     A slow consumer gets the latest values. If a violation has begun and ended meanwhile, it gets that first.
+
+    A watch of the limits resumes its stream. The first frame of the new connection has the current states, and the
+    changes in between follow it, so the versions of the frames can decrease.
     """
 
     def __init__(self, session: Session, network: RemoteNetwork, names: list[str] | None, dead_band: float) -> None:
@@ -192,6 +195,7 @@ class RemoteWatch(FrameStream[OutputValues]):
         self._names = names
         self._is_new_connection = True
         self._pause_reason: str | None = None
+        self._has_missed_changes = False
         self._version = 0
         self._doubtful_inputs = 0
         self._listed: list[Document] | None = None
@@ -201,14 +205,15 @@ class RemoteWatch(FrameStream[OutputValues]):
         self._alerts: dict[str, str] = {}
         """The last state that the consumer has taken of each output that is not within its limits."""
         self._changes: dict[str, Document] | None = None
-        """The latest value of each output whose state has changed since."""
+        """The latest value of each output whose state has changed since, with the `system_version` of its frame."""
         self._past_violations: dict[str, Document] = {}
-        self._past_version = 0
 
     def _on_connect(self) -> None:
         self._is_new_connection = True
 
     def _receive(self, frame: Frame) -> None:
+        if not self._names:
+            self._next_sequence = frame["sequence"] + 1
         if frame["type"] == "error" and frame["problem"]["category"] == "unknown_name":
             raise error_from_problem(frame["problem"], frame["problem"]["detail"])
         if frame["type"] == "error" and frame["problem"]["category"] == "capacity":
@@ -217,12 +222,13 @@ class RemoteWatch(FrameStream[OutputValues]):
             if self._names:
                 self._listed = frame["outputs"]
             else:
-                self._record_changes(frame["outputs"])
+                self._record_changes(frame["outputs"], frame["system_version"])
+            self._has_missed_changes |= frame.get("missed_changes", False)
             self._version = frame["system_version"]
             self._doubtful_inputs = frame.get("doubtful_inputs", 0)
             self._is_new_connection = False
 
-    def _record_changes(self, values: list[Document]) -> None:
+    def _record_changes(self, values: list[Document], version: int) -> None:
         changes = self._changes or {}
         if self._is_new_connection:
             values = values + self._cleared({*self._alerts, *changes} - {value["name"] for value in values})
@@ -232,8 +238,7 @@ class RemoteWatch(FrameStream[OutputValues]):
             earlier = changes.get(name, value)
             if earlier["state"] == "violated" and "violated" not in (value["state"], self._alerts.get(name)):
                 self._past_violations[name] = earlier
-                self._past_version = self._version
-            changes[name] = value
+            changes[name] = value | {"system_version": version}
         self._changes = changes
 
     def _cleared(self, names: set[str]) -> list[Document]:
@@ -249,19 +254,22 @@ class RemoteWatch(FrameStream[OutputValues]):
         if reason := self._pause_reason:
             self._pause_reason = None
             warn(f"the watch is paused until the server has enough memory: {reason}")
+        if self._has_missed_changes:
+            self._has_missed_changes = False
+            warn("the watch has missed changes of state that the server no longer has; it continues with later ones")
 
         if listed := self._listed:
             self._listed = None
             return OutputValues(listed, self._version, doubtful_inputs=self._doubtful_inputs)
         if past := self._past_violations:
             self._past_violations = {}
-            return self._take_changes(past, self._past_version)
+            return self._take_changes(past)
         if (changes := self._changes) is not None:
             self._changes = None
-            return self._take_changes(changes, self._version)
+            return self._take_changes(changes)
         return None
 
-    def _take_changes(self, values: dict[str, Document], version: int) -> OutputValues | None:
+    def _take_changes(self, values: dict[str, Document]) -> OutputValues | None:
         """Return the `values` whose state is news to the consumer. Only the first item may be empty."""
         changed = [value for name, value in values.items() if value["state"] != self._alerts.get(name, "within")]
         for value in changed:
@@ -274,4 +282,5 @@ class RemoteWatch(FrameStream[OutputValues]):
         self._has_started = True
         if not (changed or is_first):
             return None
+        version = max((value["system_version"] for value in changed), default=self._version)
         return OutputValues(changed, version, doubtful_inputs=self._doubtful_inputs)

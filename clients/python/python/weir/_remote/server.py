@@ -12,6 +12,7 @@ from weir._live.definition import edge_definition, matrix_definition
 from weir._live.inputs import Input, as_quorum
 from weir._live.names import EndsLike, GroundLike, LimitsLike, NamesLike
 from weir._live.outputs import Output
+from weir._remote.alarms import AlarmVersions, alarm_options
 from weir._remote.backend import RemoteLive
 from weir._remote.client import DEFAULT_RETRY_TIMEOUT, Client, Key
 from weir._remote.directory import SessionInfo, create, delete_session, list_sessions, open_existing
@@ -84,6 +85,9 @@ class Server(Client):
         min_reporters: int | None = None,
         agent_time_to_live: float | None = None,
         certified: bool = False,
+        alarm_versions: AlarmVersions | None = None,
+        alarm_dead_band: float | None = None,
+        alarm_delay: float | None = None,
         method: Method = "hybrid",
         preconditioner: Preconditioner | None = None,
         tolerance: float = 1e-8,
@@ -114,6 +118,14 @@ class Server(Client):
             Seconds of silence after which an agent expires and its values are withdrawn. By default, none expires.
         certified : bool, optional
             Whether the server's validators follow the system, which :meth:`RemoteLive.certificate` requires.
+        alarm_versions : {"all", "latest"}, optional
+            Which versions are checked for :meth:`RemoteLive.alarms`. With ``"latest"``, waiting updates are solved
+            together, which is faster but can miss a brief violation. Default is ``"all"``.
+        alarm_dead_band : float, optional
+            In the alarms, a violated output stays violated until it is this far inside its limits, in its own units.
+            Default is 0.
+        alarm_delay : float, optional
+            Seconds for which a new state must last before it becomes an alarm, up to 3,600. Default is 0.
 
         Raises
         ------
@@ -125,6 +137,7 @@ class Server(Client):
         reject_unknown_options(self.live, unknown_options)
         options = build_options(method, preconditioner, tolerance, max_iterations, None, restart, damping, max_memory)
         options["update_tolerance"] = as_finite_float("update_tolerance", update_tolerance)
+        options |= alarm_options(alarm_versions, alarm_dead_band, alarm_delay)
         shared = _sharing_options(feeds, aggregation, min_reporters, agent_time_to_live, certified)
         if (name is not None or shared) and (is_complex(A) or is_complex(b)):
             detail = "a complex system cannot be shared or certified, because the server stores only its real form"
@@ -155,6 +168,9 @@ class Server(Client):
         min_reporters: int | None = None,
         agent_time_to_live: float | None = None,
         certified: bool = False,
+        alarm_versions: AlarmVersions | None = None,
+        alarm_dead_band: float | None = None,
+        alarm_delay: float | None = None,
         method: Method = "hybrid",
         preconditioner: Preconditioner | None = None,
         tolerance: float = 1e-8,
@@ -167,6 +183,7 @@ class Server(Client):
         reject_unknown_options(self.network, unknown_options)
         options = build_options(method, preconditioner, tolerance, max_iterations, None, None, None, max_memory)
         options["update_tolerance"] = as_finite_float("update_tolerance", update_tolerance)
+        options |= alarm_options(alarm_versions, alarm_dead_band, alarm_delay)
 
         definition, b = edge_definition(
             (from_, to), weight, b, ground, (shift, offset), (limit, min, max), edge_names, labels, inputs, outputs
