@@ -97,8 +97,11 @@ pub enum NodeError {
     StoreUnavailable,
     #[error("the store is full, so nothing was created or applied")]
     StoreFull,
-    /// The updates are applied in memory, but the store has failed, so they may or may not survive.
-    #[error("the store is unavailable, so the outcome of these updates is unknown")]
+    /// The updates are applied in memory, but the store has failed, so they may or may not survive. Or
+    /// the session has left its node after a part of them.
+    #[error(
+        "the store is unavailable or the session was interrupted, so the outcome of these updates is unknown"
+    )]
     InDoubt,
     /// The creation has failed, but the store or another node may have the session.
     #[error("the creation was interrupted, so the session may or may not exist")]

@@ -1,6 +1,7 @@
 //! Applies to a stored session the updates that its feeds have accepted since it was evicted,
-//! without running it. Nothing is solved, so `x` does not change.
+//! without running it. Versions are solved only to check them against their limits.
 
+use weir_protocol::alarms::CheckedVersions;
 use weir_protocol::storage::record::{Checkpoint, SessionRecord};
 use weir_protocol::values::timestamp::Timestamp;
 use weir_runtime::moment::Moment;
@@ -13,7 +14,7 @@ use crate::solve::{Arrival, Solve, SourcedUpdate, UpdateContent};
 
 /// Returns `record` after the steps in `backlog`, which has one list for each of its feeds.
 /// No memory limit applies, because an export must not omit an update. O(nnz + edits), plus the
-/// matrix analysis.
+/// matrix analysis, and a solve for each version that is checked.
 ///
 /// # Errors
 /// Fails if no solver can be built for the stored system.
@@ -33,15 +34,27 @@ pub fn apply_backlog(
     solver.set_rounding_errors(&rounding);
     let mut solve = Solve::new(*solver, stream.max_x_partial_entries, stream.update_every);
     solve.start_at_version(version, accepted, reports);
+    let mut rules = stream.alarms;
+    // The backlog takes no time, so none of its states lasts for a delay.
+    if !rules.delay.is_zero() {
+        rules.versions = CheckedVersions::Latest;
+    }
+    solve.start_checks(rules, &record.alarms, wall_time);
+    solve.check_before_update();
+
     let _guard = NoSuggestions::begin();
     for (cursor, steps) in record.stream.feeds.iter_mut().zip(backlog) {
         for FeedStep { previous, position, update } in steps {
             cursor.gaps += u64::from(previous != cursor.position || update.is_none());
             cursor.position = position;
-            // A feed carries only edits. As in a running session, a rejected update is skipped.
+            // A feed carries only edits.
             if let Some(SourcedUpdate { content: UpdateContent::Edits(edits), source, .. }) = update
             {
-                let _ = solve.apply_edits(edits, source, Arrival { now, wall_time });
+                solve.apply_from_backlog(edits, source, Arrival { now, wall_time });
+                solve.check_before_update();
+                for alarm in solve.take_alarms() {
+                    record.alarms.append(alarm);
+                }
             }
         }
     }

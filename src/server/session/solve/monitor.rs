@@ -2,25 +2,31 @@
 //!
 //! A version is checked once the solver has settled it or given up on it. Until then the next update
 //! waits, unless the session checks only its latest state. So at most the current version is unchecked,
-//! and whoever restores the session can still check it.
+//! and the next owner can still check it.
 //!
 //! Within a quantum, the solver takes its steps between the updates, and publishes nothing. If the time
 //! slice ends first, or a step needs another lane or a background setup, the remaining updates are
 //! *postponed*: they return to the session's queue, and the version is solved like any other.
 
 use std::mem::take;
+use std::time::Duration;
 
 use weir_policy::ids::{SystemVersion, UpdateSource};
 use weir_policy::scheduling::{self, Lane, QuantumBudget};
 use weir_protocol::alarms::{Alarm, AlarmKind, AlarmLog, AlarmRules, Cause, CheckedVersions};
 use weir_protocol::costs::MAX_NAME_BYTES;
 use weir_protocol::values::timestamp::Timestamp;
+use weir_runtime::moment::Moment;
 use weir_runtime::stopwatch::Stopwatch;
 use weir_solver::advanced::{Alerts, LimitChange, SolverExt, WatchRules, Work};
 use weir_solver::{LimitState, Network, OutputSelection, OutputValue};
 
 use crate::solve::replacement::ANALYSIS_PASSES;
-use crate::solve::{Lanes, Report, Solve};
+use crate::solve::{Arrival, Lanes, Report, Solve};
+
+/// How long a session that checks only its latest state applies updates without a check. If they arrive
+/// faster than they are solved, no version would ever settle.
+const MAX_UNCHECKED_TIME: Duration = Duration::from_millis(100);
 
 /// What the checks of a solve have found so far.
 #[derive(Default)]
@@ -34,6 +40,8 @@ pub(super) struct Monitor {
     /// The update of the current version, while there are limits.
     cause: Option<Cause>,
     pending: Option<Precision>,
+    /// When the first and the last update since the previous check were applied.
+    unchecked_span: Option<(Moment, Moment)>,
     /// The alarms that the session has yet to take.
     raised: Vec<Alarm>,
 }
@@ -49,7 +57,7 @@ enum Precision {
 
 /// An update that has just been applied.
 pub(super) struct NewVersion<'a> {
-    pub time: Timestamp,
+    pub arrival: Arrival,
     pub sender: Option<&'a str>,
     pub limits: Vec<LimitChange>,
     /// Whether it has given any output a limit, including a new output.
@@ -107,7 +115,10 @@ impl Solve {
 
     /// Returns whether the next update must wait, because the current version is unchecked.
     pub(crate) fn awaits_check(&self) -> bool {
-        self.checks_every_version() && self.monitor.pending.is_some()
+        let is_overdue = |(first, last): (Moment, Moment)| last.since(first) >= MAX_UNCHECKED_TIME;
+        let must_check =
+            self.checks_every_version() || self.monitor.unchecked_span.is_some_and(is_overdue);
+        must_check && self.monitor.pending.is_some()
     }
 
     /// Returns the latest version that has been checked, or that needs no check.
@@ -135,7 +146,11 @@ impl Solve {
             return;
         }
 
-        let cause = Cause { version, time: update.time, source: update.sender.map(str::to_owned) };
+        let Arrival { now, wall_time } = update.arrival;
+        let first = monitor.unchecked_span.map_or(now, |(first, _)| first);
+        monitor.unchecked_span = Some((first, now));
+
+        let cause = Cause { version, time: wall_time, source: update.sender.map(str::to_owned) };
         let alarms = update.limits.into_iter().map(|change| Alarm::of_limit(change, cause.clone()));
         monitor.raised.extend(alarms);
         monitor.cause = Some(cause);
@@ -226,6 +241,18 @@ impl Solve {
         monitor.has_limits = self.solver.network().is_some_and(Network::has_limits);
         monitor.checked_version = Some(version);
         monitor.pending = None;
+        monitor.unchecked_span = None;
+    }
+
+    /// Solves and checks the current version on this thread, if the next update must wait for that.
+    pub(crate) fn check_before_update(&mut self) {
+        if self.awaits_check() {
+            // A failure becomes an alarm.
+            let is_solved = self.solver.settle().is_ok();
+            let certain = if is_solved { self.certain_outputs() } else { None };
+            let outputs = certain.unwrap_or_else(|| self.best_outputs());
+            self.raise_alarms(&outputs);
+        }
     }
 
     /// Solves and checks the current version between two updates of a quantum. Returns whether the next

@@ -111,7 +111,7 @@ impl Solve {
         let limits = self.solver.network().map(|old| old.limit_changes_in(solver.network()));
         self.solver = solver;
         self.monitor_version(NewVersion {
-            time: arrival.wall_time,
+            arrival,
             sender: key.as_ref().map(|(source, _)| sender_name(source)),
             limits: limits.unwrap_or_default(),
             sets_limits: self.solver.network().is_some_and(Network::has_limits),

@@ -205,13 +205,7 @@ impl Solve {
         self.changes.relabel(&nodes);
         batch.nodes.extend(nodes);
 
-        let agent = record.report.as_ref().map(|report| report.agent.as_str());
-        self.monitor_version(NewVersion {
-            time: arrival.wall_time,
-            sender: agent.or(record.source.as_ref().map(sender_name)),
-            limits,
-            sets_limits: record.delta.network_edits().is_some_and(NetworkEdits::sets_limits),
-        });
+        self.monitor_record(&record, limits, arrival);
 
         let system_version = record.version;
         self.observe(&record);
@@ -219,6 +213,33 @@ impl Solve {
             batch.records.push(record);
         }
         Ok(UpdateVerdict::Accepted { system_version, superseded })
+    }
+
+    fn monitor_record(
+        &mut self,
+        record: &UpdateRecord,
+        limits: Vec<LimitChange>,
+        arrival: Arrival,
+    ) {
+        let agent = record.report.as_ref().map(|report| report.agent.as_str());
+        self.monitor_version(NewVersion {
+            arrival,
+            sender: agent.or(record.source.as_ref().map(sender_name)),
+            limits,
+            sets_limits: record.delta.network_edits().is_some_and(NetworkEdits::sets_limits),
+        });
+    }
+
+    /// Applies the edits of a feed outside a quantum. As in a running session, a rejected update is skipped.
+    pub(crate) fn apply_from_backlog(
+        &mut self,
+        edits: Arc<Update>,
+        source: Option<UpdateSource>,
+        arrival: Arrival,
+    ) {
+        if let Ok(Committed { record, limits, .. }) = self.apply_edits(edits, source, arrival) {
+            self.monitor_record(&record, limits, arrival);
+        }
     }
 
     /// Shows an applied update to the simulation, if there is one.

@@ -176,7 +176,11 @@ impl State {
 
         // The indices of later queries can be checked only once the new n is known.
         let may_resize = growth.is_some() || updates.iter().any(SourcedUpdate::is_replacement);
-        let queries = if may_resize { vec![] } else { self.take_queries(&solve) };
+        let is_turn_of_updates = solve.has_checks() && !updates.is_empty();
+        let queries =
+            if may_resize || is_turn_of_updates { vec![] } else { self.take_queries(&solve) };
+        self.queries.has_had_turn =
+            updates.is_empty() && !queries.is_empty() && !solve.awaits_check();
         let correction = self.corrections.take(&solve, self.uptime());
         let lane = lane.max(scheduling::lane_for_step(solve.query_work(&queries)));
 
@@ -205,9 +209,12 @@ impl State {
     /// Takes the updates for the next quantum.
     fn dispatch_updates(&mut self, solve: &Solve) -> Vec<SourcedUpdate> {
         // Queries that arrived before a replacement must see the old system.
-        let earlier = QueryOrder { batches: self.log.batches_dispatched(), may_overtake: false };
+        let earlier = QueryOrder::after(self.log.batches_dispatched());
         let must_wait = self.log.is_replacement_next() && self.queries.has_ready(earlier);
-        if must_wait || !self.may_dispatch(solve) {
+        let is_turn_of_queries = solve.has_checks()
+            && !self.queries.has_had_turn
+            && self.queries.has_ready(self.query_order(solve));
+        if must_wait || is_turn_of_queries || !self.may_dispatch(solve) {
             return vec![];
         }
         self.log.dispatch(if solve.checks_every_version() {
@@ -229,10 +236,13 @@ impl State {
 
     /// Returns which queries can run in a quantum with the updates that have been dispatched.
     fn query_order(&self, solve: &Solve) -> QueryOrder {
-        if solve.checks_every_version() {
-            QueryOrder { batches: self.log.batches_decided(), may_overtake: true }
-        } else {
-            QueryOrder { batches: self.log.batches_dispatched(), may_overtake: false }
+        if !solve.has_checks() {
+            return QueryOrder::after(self.log.batches_dispatched());
+        }
+        QueryOrder {
+            batches: self.log.batches_decided(),
+            may_overtake: true,
+            defers_outputs: solve.awaits_check() && !self.log.is_empty(),
         }
     }
 

@@ -1,8 +1,9 @@
 //! Queueing of queries for entries, row probes and the system. A query waits until all earlier
 //! updates have been dispatched, runs in the next quantum, and is answered when that completes.
 //!
-//! In a session that checks every version, the queue of updates can take minutes. A query overtakes it,
-//! and so includes only the updates that have been applied. Among them are all acknowledged ones.
+//! In a session with limits, the queue of updates can take minutes. A query overtakes it, and so includes
+//! only the updates that have been applied. Among them are all acknowledged ones. Queries and updates
+//! then get alternate quanta, so that a query finds a solved version.
 
 use tokio::sync::oneshot;
 use weir_policy::scheduling::Workload;
@@ -25,6 +26,8 @@ pub(crate) struct PendingQueries {
     waiting: Vec<PendingQuery>,
     /// Reply channels of the queries that a worker is running now, in the order of their results.
     in_flight: Vec<oneshot::Sender<QueryReply>>,
+    /// Whether the queries have had a quantum between the last check and the next updates.
+    pub has_had_turn: bool,
 }
 
 struct PendingQuery {
@@ -41,13 +44,22 @@ pub(crate) struct QueryOrder {
     /// The number of update batches that are applied before the queries.
     pub batches: u64,
     pub may_overtake: bool,
+    /// Whether outputs wait until the current version is solved. A reader that tried again would always
+    /// find the next version instead.
+    pub defers_outputs: bool,
 }
 
 impl QueryOrder {
+    /// Admits the queries that have arrived after at most so many `batches`.
+    pub(crate) fn after(batches: u64) -> Self {
+        Self { batches, may_overtake: false, defers_outputs: false }
+    }
+
     fn admits(self, pending: &PendingQuery) -> bool {
         // Whether an update may have been applied must not be answered while it waits.
         let overtakes = self.may_overtake && !matches!(pending.query, Query::AnyApplied(_));
-        overtakes || pending.after_batch <= self.batches
+        let is_deferred = self.defers_outputs && matches!(pending.query, Query::Outputs(_));
+        !is_deferred && (overtakes || pending.after_batch <= self.batches)
     }
 }
 

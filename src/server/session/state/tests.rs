@@ -499,3 +499,53 @@ fn node_memory_limit_is_not_persisted() {
     assert!(requested > MAX_SOLVER_BYTES);
     assert_eq!(prepared.solver.options().max_memory_bytes, requested);
 }
+
+/// Opens a session with one edge to ground, whose flow is `b[0]` and has the limit 1.
+fn with_limit(alarms: weir_protocol::alarms::AlarmRules) -> TestSession {
+    use weir_solver::{Edge, Limits, Network, NetworkDefinition};
+    let edge = Edge { limits: Limits::symmetric(1.0), ..Edge::to_ground("G", 0, 1.0) };
+    let definition =
+        NetworkDefinition { order: 1, edges: Some(vec![edge]), b: vec![0.0], ..Default::default() };
+    let network = Network::new(definition).unwrap();
+    let system = network.system().unwrap();
+    let analysis = Analysis::new(&system);
+    let stream = StreamOptions { live: true, alarms, ..StreamOptions::default() };
+    let prepared = PreparedSession::new(system, analysis, None, Options::default(), stream);
+    let mut prepared = prepared.unwrap().with_network(Some(network)).unwrap();
+    let checkpoint = Box::new(Checkpoint::from_solver(&mut prepared.solver));
+    TestSession::open(prepared, checkpoint, None, Worker::Succeeds)
+}
+
+fn set_flow(flow: f64) -> Update {
+    Update::new().set_b(0, flow).clone()
+}
+
+#[test]
+fn outputs_overtake_a_queue_of_updates_and_are_solved() {
+    let mut session = with_limit(Default::default());
+    let updates = (1..=2_000).map(|flow| SourcedUpdate::new(set_flow(flow.into()), None)).collect();
+    let (reply_to, _verdicts) = oneshot::channel();
+    let updates = Input::Updates { updates, span: None, reply_to };
+    let (reply_to, mut reply) = oneshot::channel();
+    let query = Query::Outputs(weir_solver::OutputSelection::All);
+    session.dispatch([updates, Input::Query { query, reply_to }]);
+
+    let Ok(Ok(QueryResult::Outputs(outputs))) = reply.try_recv() else { panic!("no outputs") };
+    assert!(outputs.converged && outputs.system_version.0 <= 256, "{outputs:?}");
+}
+
+#[test]
+fn updates_that_keep_arriving_wait_for_a_check_of_the_latest_state() {
+    let versions = weir_protocol::alarms::CheckedVersions::Latest;
+    let mut session =
+        with_limit(weir_protocol::alarms::AlarmRules { versions, ..Default::default() });
+    let solve = session.state.lifecycle.solve_mut().unwrap();
+
+    let waits = [0, 99, 100].map(|milliseconds| {
+        let now = Moment::default().after(Duration::from_millis(milliseconds));
+        let arrival = crate::solve::Arrival { now, wall_time: Timestamp::default() };
+        solve.apply_from_backlog(set_flow(2.0).into(), None, arrival);
+        solve.awaits_check()
+    });
+    assert_eq!(waits, [false, false, true]);
+}

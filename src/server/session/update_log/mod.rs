@@ -75,16 +75,20 @@ struct Batch {
     verdicts: Vec<UpdateVerdict>,
     edits: usize,
     has_replacement: bool,
+    is_from_feed: bool,
     reply_to: oneshot::Sender<UpdateReply>,
     received_at: Moment,
 }
 
 impl Batch {
-    /// Replies with `error`, which states that no update was applied, or else that the outcome is unknown.
+    /// Replies with `error`. If that invites a retry although a part is applied, the outcome is unknown
+    /// instead. A feed is read again from its cursor, so it never repeats that part.
     fn fail(self, error: NodeError) -> Effect {
         let is_applied =
             |verdict: &UpdateVerdict| matches!(verdict, UpdateVerdict::Accepted { .. });
-        let error = if self.verdicts.iter().any(is_applied) { NodeError::InDoubt } else { error };
+        let may_repeat = !self.is_from_feed && !matches!(error, NodeError::Ended);
+        let is_in_doubt = may_repeat && self.verdicts.iter().any(is_applied);
+        let error = if is_in_doubt { NodeError::InDoubt } else { error };
         Effect::ReplyToUpdates(self.reply_to, Err(error))
     }
 }
@@ -176,6 +180,7 @@ impl UpdateLog {
         self.pending_edits_gauge.set(self.pending_edits);
         self.received += 1;
         self.pending.push_back(Batch {
+            is_from_feed: updates.iter().any(|update| update.is_from_feed),
             updates: updates.into(),
             verdicts: vec![],
             edits,
@@ -269,8 +274,7 @@ impl UpdateLog {
             }
 
             // A feed's follower sends the rest again, after the update that had no memory.
-            let is_from_feed = batch.updates.front().is_some_and(|update| update.is_from_feed);
-            if is_from_feed && first_deferral(&batch.verdicts[earlier..]).is_some() {
+            if batch.is_from_feed && first_deferral(&batch.verdicts[earlier..]).is_some() {
                 batch.updates.clear();
             }
 

@@ -277,6 +277,7 @@ fn tools() -> Vec<Case> {
         ),
         Case::tool("read_entries", json!({ "session_id": "grid" }), TOOL_OK),
         Case::tool("read_entries", json!({ "session_id": "star" }), "Violations of limits"),
+        Case::tool("list_alarms", json!({ "session_id": "star" }), TOOL_OK),
         Case::tool("list_sessions", "{}", TOOL_OK),
         Case::tool("delete_session", json!({ "session_id": "star" }), TOOL_OK),
     ]

@@ -3,8 +3,14 @@
 use std::thread;
 
 use serde_json::{Value, json};
+use weir_policy::ids::FeedPosition;
+use weir_protocol::storage::backup::{decode_session, from_export};
+use weir_session::feed_backlog::apply_backlog;
+use weir_session::messages::FeedStep;
+use weir_session::solve::SourcedUpdate;
+use weir_solver::Update;
 
-use crate::support::http::alarms::{open_lines, random_updates, switch};
+use crate::support::http::alarms::{open_lines, random_updates, summary, switch};
 use crate::support::http::backup::{import, read};
 use crate::support::http::client::{post_json, try_post_json};
 use crate::support::http::networks::Session;
@@ -108,4 +114,24 @@ fn backup_has_the_alarms_their_states_and_the_rules() {
     let expected =
         ["1: L2 limit 90.0 to 102.0", "2: L2 limit 102.0 to 110.0", "2: L2 100.00 within"];
     assert_eq!(restored.alarm_summaries()[6..], expected);
+}
+
+#[test]
+fn export_of_a_follower_that_is_behind_checks_the_rest_of_its_feed() {
+    let server = TestServer::start();
+    open_lines(server.address, json!({"feeds": ["switches"]}));
+    let export = read(server.address, "/grid/export").bytes();
+    let record = decode_session(from_export(&export).unwrap()).unwrap();
+
+    let step = |(weight, number): (f64, u64)| {
+        let mut update = Update::new();
+        update.set_edge("L1", weight);
+        let update = Some(SourcedUpdate::new(update, None));
+        FeedStep { previous: FeedPosition(number), position: FeedPosition(number + 1), update }
+    };
+    let backlog = vec![[0.0, 10.0, 0.0].into_iter().zip(0..).map(step).collect()];
+    let record = apply_backlog(record, backlog, Default::default(), Default::default()).unwrap();
+
+    let alarms = Vec::from_iter(record.alarms.recent().iter().map(|alarm| summary(&json!(alarm))));
+    assert_eq!(alarms, ["1: L2 100.00 violated", "2: L2 50.00 within", "3: L2 100.00 violated"]);
 }
