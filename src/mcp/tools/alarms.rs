@@ -1,6 +1,7 @@
 //! `list_alarms`: the equivalent of `GET /api/v1/sessions/{id}/alarms`.
 
 use std::fmt::Write as _;
+use std::sync::Arc;
 
 use futures_util::FutureExt;
 use schemars::JsonSchema;
@@ -18,6 +19,8 @@ use crate::tool::{Call, Effect, Outcome, Tool, session_name};
 
 /// Number of alarms in one result.
 const PAGE: usize = 20;
+/// Fewer are returned if they take more than this as JSON. The text of a result repeats them.
+const MAX_PAGE_BYTES: usize = 7_000;
 
 pub(crate) const TOOL: Tool = Tool {
     name: "list_alarms",
@@ -57,8 +60,25 @@ async fn list(call: &Call, name: SessionName, after: Option<u64>) -> Outcome {
     if after.is_none() && list.last_id > PAGE as u64 {
         list = read(list.last_id - PAGE as u64).await?;
     }
+
+    if after.is_some() {
+        list.alarms.truncate(count_fitting(list.alarms.iter()));
+    } else {
+        let omitted = list.alarms.len() - count_fitting(list.alarms.iter().rev());
+        list.alarms.drain(..omitted);
+    }
     let response = AlarmsResponse { session_id: name, list };
     Ok(Output::new(describe(&response), &response))
+}
+
+/// Returns how many of the first `alarms` fit into a result. The first always does.
+fn count_fitting<'a>(alarms: impl Iterator<Item = &'a Arc<Alarm>>) -> usize {
+    let mut total_bytes = 0;
+    let fitting = alarms.enumerate().take_while(|(index, alarm)| {
+        total_bytes += serde_json::to_vec(alarm).expect("an alarm has only string keys").len();
+        *index == 0 || total_bytes <= MAX_PAGE_BYTES
+    });
+    fitting.count()
 }
 
 fn describe(AlarmsResponse { session_id, list }: &AlarmsResponse) -> String {
