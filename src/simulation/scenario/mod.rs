@@ -533,11 +533,12 @@ sessions:
 
         let inputs = |fields: &str, expected| {
             let network = "{ kind: network, buses: 6 }";
-            let session = format!("{network}\n    inputs: {{ honest: 2, every: 1 s, {fields} }}");
+            let session = format!("{network}\n    inputs: {{ honest: 3, every: 1 s, {fields} }}");
             check(("{ kind: poisson_2d, side: 8 }", &session), expected);
         };
         inputs("rounds: 3", "`inputs` requires 4 to 10,000 `rounds`");
-        inputs("rounds: 4, byzantine: 2", "more `honest` than `byzantine`");
+        inputs("rounds: 4, byzantine: 4", "more `honest` than `byzantine`");
+        inputs("rounds: 4, byzantine: 1", "an odd number of agents");
         inputs("rounds: 4, time_to_live: 3 s", "four times `every`");
         inputs("rounds: 4", "`node.store.durability: sync`");
         check(("method: cg", "inputs: { honest: 1, rounds: 4, every: 1 s }"), "a `network`");
