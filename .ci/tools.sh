@@ -174,7 +174,7 @@ setup_repository() {
 }
 
 setup_deployment() {
-  need_packages podman runc mmdebstrap
+  need_packages podman runc mmdebstrap systemd:systemd-analyze
   setup_default
   need_conda_package kubernetes-server kube-apiserver
   need_conda_package kubernetes-client kubectl

@@ -1,4 +1,4 @@
-"""Tests of the container image, the Kubernetes manifests, the Compose file and the load test.
+"""Tests of the container image, the Kubernetes manifests, the Compose file, the systemd unit and the load test.
 
 `.ci/run deploy` installs their tools and runs them. TEST_SERVER names the `weir` binary, by default that of
 `cargo build`.
