@@ -154,6 +154,8 @@ setup_heavy() {
   need_crate websocat
 }
 
+setup_mqtt() { need_packages mosquitto:/usr/sbin/mosquitto mosquitto-clients:mosquitto_pub jq; }
+
 redis_servers() { grep -v '^#' .ci/requirements/conda-redis.txt; } # prints each as PACKAGE=VERSION
 
 setup_redis() { # installs each server in .tools/conda/PACKAGE-VERSION; Valkey also has the commands of Redis
