@@ -28,6 +28,17 @@ export const formatDuration = ms => (ms < 1000 ? `${formatNumber(ms, 2)} ms` : `
 export const formatTime = timestamp =>
   new Date(timestamp).toLocaleString('en', { dateStyle: 'medium', timeStyle: 'short', hourCycle: 'h23' });
 
+export const formatExactTime = timestamp =>
+  new Date(timestamp).toLocaleString('en', { dateStyle: 'medium', timeStyle: 'medium', hourCycle: 'h23' });
+
+/** Formats the limits of an output, either of which may be undefined. */
+export function formatLimits(min, max) {
+  const [low, high] = [min, max].map(limit => formatNumber(limit, 4));
+  if (min === undefined) return max === undefined ? 'none' : `≤ ${high}`;
+  if (max === undefined) return `≥ ${low}`;
+  return min === -max ? `±${high}` : `${low} to ${high}`;
+}
+
 /** Shortens a session's name if it is a UUID. */
 export const formatName = name => name.replace(/^([\da-f]{8})(-[\da-f]{4}){3}-[\da-f]{12}$/, '$1…');
 

@@ -10,7 +10,8 @@ const MAX_NAMED_REPORTERS = 3;
 /** The server sends all doubtful inputs, so a long list is loaded less often: once in this time per input. */
 const RELOAD_MS_PER_INPUT = 2;
 
-const STATES = {
+/** The label and the severity of each state of a doubtful input. */
+export const INPUT_STATES = {
   stale: ['Stale', 'warning'],
   no_quorum: ['No quorum', 'warning'],
   unexpected: ['Unexpected', 'warning'],
@@ -30,7 +31,7 @@ function describeReporters({ reporters, min_reporters: quorum }) {
 /** @param {InputStatus} input */
 const inputRow = input => ({
   Input: input.name,
-  State: createState(...STATES[input.state]),
+  State: createState(...INPUT_STATES[input.state]),
   // The holder of a signed link gets no reporters, so an empty list is not shown as "none".
   Reporters: (input.reporters.length || input.min_reporters) && describeReporters(input),
   Value: formatNumber(input.value, 4),

@@ -12,11 +12,13 @@ import {
   formatNumber,
   toSentence,
 } from '../common/format.js';
+import { AlarmPanel } from './alarms.js';
 import { backend, isFinal } from './backend.js';
 import { Chart } from './chart.js';
 import { Editor } from './editor.js';
 import { examples } from './examples.js';
 import { Network } from './network.js';
+import { PastDialog } from './past.js';
 import { Picture } from './picture.js';
 import { Screening } from './screening.js';
 import { Session, isPreview, toPageError } from './session.js';
@@ -25,10 +27,16 @@ import { Snippets } from './snippets.js';
 import { SwarmPanel } from './swarm.js';
 import { initUpload } from './upload.js';
 
-const picture = new Picture($('picture'));
+const picture = new Picture($('picture'), $('legend'));
 const chart = new Chart($('chart'));
 const snippets = new Snippets(picture);
-const swarm = new SwarmPanel(status => snippets.setHasAgents(status.membership?.active > 0));
+const past = new PastDialog();
+const alarms = new AlarmPanel(alarm => past.openAlarm(alarm));
+const swarm = new SwarmPanel(status => {
+  snippets.setHasAgents(status.membership?.active > 0);
+  past.setStatus(status);
+  alarms.setStatus(status);
+});
 const editor = new Editor(picture, edit => {
   if (!editor.session) return;
   if (edit.error) {
@@ -144,6 +152,8 @@ function showEnd(detail, headline = 'Session ended.') {
   session?.end();
   sessionInfo = null;
   swarm.stop();
+  alarms.stop();
+  past.reset();
   editor.reset();
   screening.reset();
   picture.clear();
@@ -340,6 +350,7 @@ function showLayout(layout, network) {
   const selected = picture.unknowns === layout.unknowns ? picture.selected : null;
   layoutVersions.shown = layout.system_version;
   picture.setStructure(layout, network);
+  past.setLayout(layout, network?.labels);
   $('loading').hidden = true;
   screening.reset(network && session);
   session.select(layout.unknowns, picture.indices);
@@ -423,6 +434,8 @@ function clearSession(name) {
 
   $('stats').replaceChildren();
   swarm.stop();
+  alarms.stop();
+  past.reset();
   snippets.setHasAgents(false);
   chart.reset();
   editor.reset();
@@ -505,6 +518,7 @@ async function showSession(name) {
     onRetry: showRetry,
     onFailure: handleFailure,
   });
+  if (backend.url && !owned?.example && !access.link) alarms.follow(session);
 
   await refreshLayout(0);
   if (count === showCount) reportErrors(runDemo);
@@ -704,4 +718,4 @@ reportErrors(route);
 if (backend.url) initServerControls();
 
 // The browser tests inspect these.
-export { editor, isDemoEnabled, picture, refreshErrorBound, reportErrors, session };
+export { editor, isDemoEnabled, past, picture, refreshErrorBound, reportErrors, session };

@@ -1,7 +1,7 @@
 // Draws the solution as a height field: each node is raised above its position in the plane by its entry of x.
 // A "node" is a point of the picture and an "index" is an unknown. They differ when only some unknowns are drawn.
 
-import { $, createElement, prefersReducedMotion } from '../common/dom.js';
+import { createElement, prefersReducedMotion } from '../common/dom.js';
 import { AXIS_HEIGHT_PX, AXIS_WIDTH_PX, paintIndexAxis, paintValueAxis } from './axes.js';
 import { LOADING_CLASSES } from './network.js';
 
@@ -25,8 +25,9 @@ const PARALLEL_GAP_PX = 5;
 const rangeOfConstant = value => (value < 0 ? [value, 0] : [0, value || 1]);
 
 export class Picture {
-  constructor(canvas) {
+  constructor(canvas, legend) {
     this.canvas = canvas;
+    this.legend = legend;
     this.context = canvas.getContext('2d');
     this.labels = new Map();
     this.clear();
@@ -113,14 +114,14 @@ export class Picture {
   }
 
   renderLegend() {
-    $('legend').hidden = !this.network?.hasLimits;
-    if ($('legend').hidden) return;
+    this.legend.hidden = !this.network?.hasLimits;
+    if (this.legend.hidden) return;
     const item = (color, text) =>
       createElement('li', {}, createElement('span', { style: `background: ${color}` }), text);
     const percents = LOADING_CLASSES.map(loading => 100 * loading);
     const { unit } = this.network;
     const range = (from, to) => (to ? `${from}–${to} %` : `over ${from} %`);
-    $('legend').replaceChildren(
+    this.legend.replaceChildren(
       createElement('li', {}, 'Flow in % of the limit:'),
       ...percents.map((from, i) => item(this.loadingColors[i], range(from, percents[i + 1]))),
       item(this.themeColor('--no-limit'), 'no limit or undetermined'),
@@ -394,7 +395,7 @@ export class Picture {
 
     const flows =
       !isLarge &&
-      couplings &&
+      (network || couplings) &&
       this.kind === 'graph' &&
       edges.map(([i, j], edge) =>
         Math.abs(network ? this.shownFlow(edge) || 0 : couplings[edge][0] * (heights[i] - heights[j])),
