@@ -25,9 +25,9 @@ enum Target {
 }
 
 /// A session with one input for each entry of `b`.
-struct Bench<'a> {
+pub(crate) struct Bench<'a> {
     server: &'a Process,
-    session: Session,
+    pub session: Session,
     /// The number of lines sent so far. It makes each value differ from the previous one.
     sent: usize,
 }
@@ -82,7 +82,7 @@ fn edit_of_b(number: usize) -> Value {
     json!({"set_costs": {"indices": [number % ORDER], "values": [number]}})
 }
 
-fn input_value(number: usize) -> Value {
+pub(crate) fn input_value(number: usize) -> Value {
     json!({input_name(number % ORDER): number})
 }
 
@@ -91,7 +91,7 @@ fn timed_input_value(number: usize) -> Value {
 }
 
 impl<'a> Bench<'a> {
-    fn open(server: &'a Process) -> Self {
+    pub(crate) fn open(server: &'a Process) -> Self {
         let rows = Vec::from_iter(0..ORDER);
         let ones = vec![1; ORDER];
         let data = json!({"values": ones, "row_indices": rows, "col_indices": rows});
@@ -110,7 +110,12 @@ impl<'a> Bench<'a> {
     }
 
     /// Streams `count` lines, waits for their solution, and returns the server's CPU time per line.
-    fn stream(&mut self, path: &str, count: u32, line: impl Fn(usize) -> Value) -> Duration {
+    pub(crate) fn stream(
+        &mut self,
+        path: &str,
+        count: u32,
+        line: impl Fn(usize) -> Value,
+    ) -> Duration {
         let numbers = self.sent..self.sent + count as usize;
         self.sent = numbers.end;
         let mut lines = Vec::from_iter(numbers.map(|number| format!("{}\n", line(number))));

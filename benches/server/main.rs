@@ -11,6 +11,7 @@ mod process;
 mod client_recording;
 mod endpoint;
 mod fanout;
+mod history;
 mod inputs;
 mod load;
 mod open_loop;
@@ -62,6 +63,12 @@ enum Benchmark {
         /// Reports or values in each timed run
         #[arg(long, default_value_t = 100_000)]
         lines: u32,
+    },
+    /// Time of a past read, and memory, with a history and with one ten times as long
+    History {
+        /// Updates in the shorter history
+        #[arg(long, default_value_t = 100_000)]
+        updates: u32,
     },
     /// Latency and memory with many sessions and subscribers
     Fanout(fanout::Arguments),
@@ -117,6 +124,7 @@ fn main() {
         }
         Benchmark::Overhead { rate } => load::overhead(rate),
         Benchmark::Inputs { lines } => inputs::run(lines),
+        Benchmark::History { updates } => history::run(updates),
         Benchmark::Fanout(arguments) => fanout::run(&arguments),
         Benchmark::Load(arguments) => load::run(&arguments),
         Benchmark::Verification { systems, seconds } => {

@@ -1,6 +1,6 @@
-# Lines fail and return in storms of updates, while clients watch the limits, read alarms and flows,
-# screen outages and ask for sensitivities through random nodes. Sessions are evicted between storms,
-# and nodes fail. Every result is recomputed for the version that it names. Run this over many seeds.
+# Lines fail and return in storms of updates, while clients watch the limits, read alarms, flows and past
+# versions, screen outages and ask for sensitivities through random nodes. Sessions are evicted between
+# storms, and nodes fail. Every result is recomputed for the version that it names. Run this over many seeds.
 name: networks are watched and queried during failovers
 time_limit: 600 s
 nodes: 3
@@ -13,10 +13,12 @@ node:
 sessions:
   - name: small
     system: { kind: network, buses: 9 }
+    history: 600 s
     costs: { starts_at: 1 ms, every: 11 s, updates: 48, burst: 24, magnitude: 0.5 }
   - name: large
     node: 1
     system: { kind: network, buses: 18 }
+    history: 600 s
     costs: { starts_at: 2 ms, every: 20 ms, updates: 48, burst: 24, magnitude: 0.5 }
 # The first owner of each session always fails.
 faults:

@@ -24,7 +24,7 @@ pub const COMMAND_GROUPS: &[CommandGroup] = &[
     CommandGroup { title: "Simulate failures", commands: &["simulate", "replay"] },
     CommandGroup {
         title: "Monitor and back up",
-        commands: &["status", "health", "report", "backup", "restore"],
+        commands: &["status", "show", "health", "report", "backup", "restore"],
     },
     CommandGroup {
         title: "Manage keys and certificates",

@@ -39,6 +39,7 @@ mod replay;
 mod report;
 mod secret_url;
 mod serve;
+mod show;
 mod simulate;
 mod solve;
 mod sparsity_plot;
@@ -83,6 +84,7 @@ enum Command {
     Mcp(mcp::McpArguments),
     Workflow(workflow::WorkflowArguments),
     Status(status::StatusArguments),
+    Show(show::ShowArguments),
     Health(health::HealthArguments),
     Report(report::ReportArguments),
     Backup(backup::BackupArguments),
@@ -118,6 +120,7 @@ fn run_command() -> ExitCode {
         Command::Health(arguments) => health::run(&arguments),
         Command::Cluster(arguments) => cluster::run(&arguments),
         Command::Status(arguments) => status::run(&arguments),
+        Command::Show(arguments) => show::run(&arguments),
         Command::Backup(arguments) => backup::run_backup(&arguments),
         Command::Restore(arguments) => backup::run_restore(&arguments),
         Command::Mcp(arguments) => mcp::run(&arguments),

@@ -34,6 +34,11 @@ impl Stdout {
         }
     }
 
+    /// Returns whether a write has failed, so that nothing more can be printed.
+    pub(crate) fn is_closed() -> bool {
+        FIRST_ERROR.get().is_some()
+    }
+
     /// Returns the first error, unless it is a broken pipe, as with `| head`.
     pub(crate) fn error() -> Option<&'static io::Error> {
         FIRST_ERROR.get().filter(|error| error.kind() != io::ErrorKind::BrokenPipe)

@@ -4,6 +4,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::Args;
+use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::{Value, json};
 use weir_protocol::status::HealthStatus;
 use weir_protocol::status::cluster::{
@@ -12,10 +13,14 @@ use weir_protocol::status::cluster::{
 use weir_solver::advanced::ByteSize;
 
 use crate::cli::api_client::{ApiClient, ApiError};
-use crate::cli::text::{Table, format_count, format_duration, table};
+use crate::cli::text::{Table, format_count, format_duration, format_share, table};
 use crate::cli::{OutputFormat, fail};
 
 const TIMEOUT: Duration = Duration::from_secs(15);
+
+/// The number of sessions that are named as the busiest, and the share of a core from which one is.
+const BUSIEST_COUNT: usize = 5;
+const MIN_BUSY_LOAD: f64 = 0.001;
 
 /// Show a server's nodes, validators, latencies and sessions
 ///
@@ -39,33 +44,71 @@ pub(crate) struct StatusArguments {
 
 pub(crate) fn run(arguments: &StatusArguments) -> ExitCode {
     let format = OutputFormat::from_json_flag(arguments.json);
-    let (cluster, page) = match actix::System::new().block_on(fetch(arguments)) {
+    let (cluster, sessions) = match actix::System::new().block_on(fetch(arguments)) {
         Ok(fetched) => fetched,
         Err(error) => return fail(format, &error),
     };
     match format {
-        OutputFormat::Json => outln!("{}", to_json(&cluster, page)),
-        OutputFormat::Text => print(&cluster, &page),
+        OutputFormat::Json => outln!("{}", to_json(&cluster, sessions)),
+        OutputFormat::Text => print(&cluster, &sessions),
     }
     if problems(&cluster).is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
-/// The first page of sessions, or why it cannot be read.
-type Page = Result<Value, String>;
-
-async fn fetch(arguments: &StatusArguments) -> Result<(ClusterStatus, Page), ApiError> {
-    let client = ApiClient::new(&arguments.url, TIMEOUT);
-    let cluster = client.get_json("/api/v1/cluster").await?;
-    let page = client.get_json(&format!("/api/v1/sessions?limit={}", arguments.sessions)).await;
-    Ok((cluster, page.map_err(|error| error.to_string())))
+/// The first sessions by name, and the busiest of all.
+#[derive(Default)]
+struct Sessions {
+    first: Vec<Value>,
+    has_more: bool,
+    busiest: Vec<Value>,
+    /// Whether a part of the cluster did not respond.
+    is_incomplete: bool,
 }
 
-fn to_json(cluster: &ClusterStatus, page: Page) -> Value {
+async fn fetch(
+    arguments: &StatusArguments,
+) -> Result<(ClusterStatus, Result<Sessions, ApiError>), ApiError> {
+    let client = ApiClient::new(&arguments.url, TIMEOUT);
+    let cluster = client.get_json("/api/v1/cluster").await?;
+    Ok((cluster, fetch_sessions(&client, arguments.sessions.into()).await))
+}
+
+/// Reads all pages of the list of sessions, and keeps the first `count` and the busiest.
+async fn fetch_sessions(client: &ApiClient, count: usize) -> Result<Sessions, ApiError> {
+    let load = |session: &Value| session["solver_load"].as_f64().unwrap_or_default();
+    let mut sessions = Sessions::default();
+    let mut path = "/api/v1/sessions?limit=1000".to_owned();
+    loop {
+        let page: Value = client.get_json(&path).await?;
+        let listed = page["sessions"].as_array().map_or(&[][..], Vec::as_slice);
+        sessions.is_incomplete |=
+            page["unreachable_nodes"].is_array() || page["store_unavailable"] == true;
+        sessions.has_more |= sessions.first.len() + listed.len() > count;
+        sessions.first.extend(listed.iter().take(count - sessions.first.len()).cloned());
+
+        sessions
+            .busiest
+            .extend(listed.iter().filter(|session| load(session) >= MIN_BUSY_LOAD).cloned());
+        sessions.busiest.sort_by(|one, other| load(other).total_cmp(&load(one)));
+        sessions.busiest.truncate(BUSIEST_COUNT);
+
+        let Some(next) = page["next"].as_str() else { return Ok(sessions) };
+        path = format!(
+            "/api/v1/sessions?limit=1000&after={}",
+            utf8_percent_encode(next, NON_ALPHANUMERIC)
+        );
+    }
+}
+
+fn to_json(cluster: &ClusterStatus, sessions: Result<Sessions, ApiError>) -> Value {
     let mut document = json!(cluster);
     document["problems"] = json!(problems(cluster));
-    match page {
-        Ok(mut page) => document["sessions"] = page["sessions"].take(),
-        Err(error) => document["sessions_error"] = error.into(),
+    match sessions {
+        Ok(Sessions { first, busiest, .. }) => {
+            document["sessions"] = first.into();
+            document["busiest_sessions"] = busiest.into();
+        }
+        Err(error) => document["sessions_error"] = error.to_string().into(),
     }
     document
 }
@@ -98,7 +141,7 @@ fn reachable_validators(cluster: &ClusterStatus) -> usize {
     cluster.validators.iter().filter(|validator| validator.address.is_some()).count()
 }
 
-fn print(cluster: &ClusterStatus, page: &Page) {
+fn print(cluster: &ClusterStatus, sessions: &Result<Sessions, ApiError>) {
     match problems(cluster).as_slice() {
         [] => outln!("Healthy"),
         problems => outln!("Needs attention: {}", problems.join("; ")),
@@ -128,22 +171,22 @@ fn print(cluster: &ClusterStatus, page: &Page) {
     let minutes = cluster.latency_window_ms / 60_000;
     section(&format!("Latencies of the last {minutes} minutes"), latencies_table(cluster));
 
-    print_sessions(page);
-}
-
-fn print_sessions(page: &Page) {
-    match page {
-        Ok(page) if page["sessions"] == json!([]) => {
-            outln!("\nSessions: none that this caller can see")
-        }
-        Ok(page) if page["next"].is_null() => section("Sessions", sessions_table(page)),
-        Ok(page) => section("Sessions (use --sessions to list more)", sessions_table(page)),
+    match sessions {
+        Ok(sessions) => print_sessions(sessions),
         Err(error) => outln!("\nSessions cannot be listed: {error}"),
     }
+}
 
-    if let Ok(page) = page
-        && (page["unreachable_nodes"].is_array() || page["store_unavailable"] == true)
-    {
+fn print_sessions(Sessions { first, has_more, busiest, is_incomplete }: &Sessions) {
+    if !busiest.is_empty() {
+        section("Busiest sessions of the last minute", busiest_table(busiest));
+    }
+    match (first.is_empty(), has_more) {
+        (true, _) => outln!("\nSessions: none that this caller can see"),
+        (false, false) => section("Sessions", sessions_table(first)),
+        (false, true) => section("Sessions (use --sessions to list more)", sessions_table(first)),
+    }
+    if *is_incomplete {
         outln!("A part of the cluster did not respond, so the list may be incomplete.");
     }
 }
@@ -244,14 +287,28 @@ fn latencies_table(cluster: &ClusterStatus) -> Table {
             format_ms(latency.p50_ms),
             format_ms(latency.p99_ms),
             format!("{} ms", latency.target_ms),
-            latency.within_target.map_or("-".to_owned(), |share| format!("{:.1} %", 100.0 * share)),
+            latency.within_target.map_or("-".to_owned(), format_share),
         ]);
     }
     table
 }
 
-fn sessions_table(page: &Value) -> Table {
-    let sessions = page["sessions"].as_array().map_or(&[][..], Vec::as_slice);
+fn busiest_table(sessions: &[Value]) -> Table {
+    let mut table = table(["session", "tenant", "share of a core", "solver time", "unknowns"]);
+    table.align_left(2);
+    for session in sessions {
+        table.add_row([
+            text(&session["session_id"]),
+            text(&session["tenant"]),
+            format_share(session["solver_load"].as_f64().unwrap_or_default()),
+            format_ms(session["solver_time_ms"].as_f64()),
+            text(&session["unknowns"]),
+        ]);
+    }
+    table
+}
+
+fn sessions_table(sessions: &[Value]) -> Table {
     let mut columns = vec![
         ("session", "/session_id"),
         ("state", "/state"),

@@ -24,6 +24,11 @@ pub(crate) fn plural(count: usize, noun: &str) -> String {
     format!("{} {noun}{}", format_count(count), if count == 1 { "" } else { "s" })
 }
 
+/// Formats a fraction as a percentage.
+pub(crate) fn format_share(share: f64) -> String {
+    format!("{:.1} %", 100.0 * share)
+}
+
 /// Formats a duration in µs, ms or s, with up to two decimals to give three significant digits:
 /// `412 µs`, `1.25 ms`, `31.0 s`.
 pub(crate) fn format_duration(duration: Duration) -> String {

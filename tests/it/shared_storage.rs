@@ -12,6 +12,7 @@ use weir_policy::roster::{Roster, RosterChange};
 use weir_runtime::clock::Clock;
 use weir_store::feed_log::FeedLog;
 use weir_store::folder::FolderStorage;
+use weir_store::history::History;
 use weir_store::{
     AcquireOutcome, Cluster, Inventory, SessionLog, SharedSecret, StorageError, StorageWrite,
     StoredSession, WriteFailures, fail_all,
@@ -97,6 +98,10 @@ impl SessionLog for SharedStorage {
 
     fn read(&mut self, session: SessionId) -> Result<Option<StoredSession>, StorageError> {
         self.inner.lock().unwrap().read(session)
+    }
+
+    fn history(&mut self, session: SessionId) -> Result<Box<dyn History>, StorageError> {
+        self.inner.lock().unwrap().history(session)
     }
 
     fn acquire(

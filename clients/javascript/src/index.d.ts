@@ -256,7 +256,7 @@ export interface Outputs {
   /** The number of inputs whose state is not good. */
   doubtfulInputs: number;
   outputs: OutputValue[];
-  /** Set by `watch` if the server no longer had some changes of state, because the watch was 10,000 alarms behind. */
+  /** Set by `watch` if the server no longer had some changes of state, because the watch was too many alarms behind. */
   missedChanges?: true;
 }
 
@@ -581,7 +581,7 @@ export interface AlarmOptions extends Abortable {
   /** The `id` of the last alarm that the caller has handled. Default: 0, for all alarms. */
   after?: number;
   /**
-   * Receives the number of requested alarms that are gone, because a session retains only its latest 10,000. It is
+   * Receives the number of requested alarms that are gone, because a session retains only its latest ones. It is
    * awaited before the alarms after the gap are delivered. Without it, a gap is an error.
    */
   onMissed?: (count: number) => unknown;

@@ -73,6 +73,8 @@ pub struct Node {
     /// The system version that the requested session must not have lost, for read-your-writes
     /// consistency.
     at_least: Option<SystemVersion>,
+    /// The sender of the updates that name none.
+    sender: Option<Arc<str>>,
     /// The client request that is being served, if any.
     origin: Option<Arc<Origin>>,
     /// `None` in a simulation, which records a trace instead.
@@ -146,6 +148,12 @@ impl Node {
     #[must_use]
     pub fn with_origin(self, origin: Arc<Origin>) -> Self {
         Self { origin: Some(origin), ..self }
+    }
+
+    /// Returns a handle whose updates come from `sender`, unless they name another.
+    #[must_use]
+    pub fn with_sender(self, sender: Option<Arc<str>>) -> Self {
+        Self { sender, ..self }
     }
 
     /// Returns the caller's tenant and request, for the events that it causes.

@@ -83,6 +83,7 @@ impl Node {
             caller: Caller::anonymous(),
             hops: 0,
             at_least: None,
+            sender: None,
             origin: None,
             telemetry: None,
         };

@@ -10,6 +10,7 @@ use actix::{Message, Recipient};
 use tokio::sync::oneshot;
 use weir_policy::access::Tenant;
 use weir_policy::admission::{FreeCapacity, Overload};
+use weir_policy::history::Retention;
 use weir_policy::ids::{SessionId, SessionName, WorkerId};
 use weir_policy::names::{Binding, NameChange, NameKey};
 use weir_policy::roster::{Roster, RosterChange};
@@ -26,6 +27,7 @@ use weir_session::error::NodeError;
 use weir_session::handle::SessionHandle;
 use weir_session::messages::{ImportedState, RestoredState, RunQuantum, RunSetup};
 use weir_solver::Solver;
+use weir_store::history::History;
 use weir_store::{AcquireOutcome, Contact, Inventory, NodeAddress, StorageError, StoredSession};
 use weir_stream::frame_channel::FrameSender;
 
@@ -92,7 +94,8 @@ impl OpenSession {
             checkpoint.accepted.memory_bytes() + checkpoint.reports.memory_bytes()
         });
         let system = checkpoint_bytes(self.solver.order(), self.solver.nonzeros());
-        (system + network_bytes(self.solver.network())).max(history)
+        let retained = self.stream.history.map_or(0, Retention::reserved_bytes);
+        (system + network_bytes(self.solver.network())).max(history) + retained
     }
 }
 
@@ -397,6 +400,11 @@ pub(crate) struct ListAllStored;
 #[derive(Debug, Clone, Copy, Message)]
 #[rtype(result = "Result<Option<StoredSession>, StorageError>")]
 pub(crate) struct ReadStored(pub SessionId);
+
+/// Node → SessionStore: opens the logs of a session, to be read on another thread.
+#[derive(Message)]
+#[rtype(result = "Result<Box<dyn History>, StorageError>")]
+pub(crate) struct OpenHistory(pub SessionId);
 
 /// Node → SessionStore: commits the pending writes, and checks that none of this session's has
 /// failed. The reply is sent once the commit has completed.

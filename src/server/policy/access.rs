@@ -165,6 +165,11 @@ impl Caller {
         Arc::clone(&ANONYMOUS)
     }
 
+    /// Returns the name of the caller's API key or token, unless authentication is disabled.
+    pub fn key_name(&self) -> Option<&Arc<str>> {
+        (*self != *Self::anonymous()).then_some(&self.name)
+    }
+
     pub fn has_permission(&self, permission: Permission) -> bool {
         self.permissions.contains(permission)
     }

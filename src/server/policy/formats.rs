@@ -58,16 +58,18 @@ pub enum Feature {
     /// The options and the list of alarms. A session logs its alarms without it, because a node that
     /// drops that log harms no client that has yet to read it.
     Alarms,
+    /// The option `history`, and changes of options.
+    History,
 }
 
 impl Feature {
-    pub const ALL: [Self; 3] = [Self::Networks, Self::Inputs, Self::Alarms];
+    pub const ALL: [Self; 4] = [Self::Networks, Self::Inputs, Self::Alarms, Self::History];
 
     /// Returns the format from which on every node has the feature.
     pub fn format(self) -> u8 {
         match self {
             Self::Networks => 17,
-            Self::Inputs | Self::Alarms => 18,
+            Self::Inputs | Self::Alarms | Self::History => 18,
         }
     }
 
@@ -77,6 +79,7 @@ impl Feature {
             Self::Networks => "networks",
             Self::Inputs => "inputs",
             Self::Alarms => "alarms",
+            Self::History => "history",
         }
     }
 }

@@ -47,12 +47,13 @@ pub enum Invariant {
     WhatIfsAreCorrect,
     WatchesAreCurrent,
     AlarmsAreExact,
+    HistoryIsExact,
     FeaturesWaitForUpgrades,
     ExpectationsAreMet,
 }
 
 impl Invariant {
-    pub const ALL: [Self; 42] = [
+    pub const ALL: [Self; 43] = [
         Self::AcknowledgedUpdatesSurvive,
         Self::PendingUpdatesPersist,
         Self::LossReportsAreTrue,
@@ -93,6 +94,7 @@ impl Invariant {
         Self::WhatIfsAreCorrect,
         Self::WatchesAreCurrent,
         Self::AlarmsAreExact,
+        Self::HistoryIsExact,
         Self::FeaturesWaitForUpgrades,
         Self::ExpectationsAreMet,
     ];
@@ -141,6 +143,7 @@ impl Invariant {
             Self::WhatIfsAreCorrect => "what-ifs-are-correct",
             Self::WatchesAreCurrent => "watches-are-current",
             Self::AlarmsAreExact => "alarms-are-exact",
+            Self::HistoryIsExact => "history-is-exact",
             Self::FeaturesWaitForUpgrades => "features-wait-for-upgrades",
             Self::ExpectationsAreMet => "expectations-are-met",
         }
@@ -285,6 +288,10 @@ impl Invariant {
             Self::AlarmsAreExact => {
                 "Every change of an output's state in any durable version is exactly one alarm. Alarms \
                  are numbered without gaps, and never change once a client has read them."
+            }
+            Self::HistoryIsExact => {
+                "A session's history has every durable update once and in order, and a read of a past \
+                 version finds exactly the system of that version."
             }
             Self::FeaturesWaitForUpgrades => {
                 "No node holds a lease while the store has a session with a feature that its version \

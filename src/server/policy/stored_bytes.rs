@@ -1,5 +1,5 @@
 //! The size of a node's stored sessions, for the node's limit and for each tenant's `stored_bytes`
-//! quota. The node's limit rejects only new sessions. A quota also rejects updates that store more.
+//! quota. The node's limit rejects only new sessions and longer histories. A quota also rejects updates that store more.
 //!
 //! A session's size changes on a worker, which must accept or reject an update at once. The totals
 //! are therefore atomic counters and not the state of an actor.
@@ -87,6 +87,7 @@ impl StoredTotals {
             quotas: self.quotas.clone(),
             total,
             node_total: Arc::clone(&self.node_total),
+            node_limit: self.limit_bytes,
             bytes: AtomicU64::new(0),
         };
         stored.set(bytes);
@@ -102,6 +103,7 @@ pub struct StoredBytes {
     quotas: SharedQuotas,
     total: Arc<AtomicU64>,
     node_total: Arc<AtomicU64>,
+    node_limit: u64,
     bytes: AtomicU64,
 }
 
@@ -126,6 +128,20 @@ impl StoredBytes {
         updated.map_err(|_| QuotaError { kind: QuotaKind::StoredBytes, limit, needed })?;
         self.replace(needed);
         Ok(())
+    }
+
+    /// Works like [`grow_to`](Self::grow_to), but also observes the node's limit, as a new session does.
+    ///
+    /// # Errors
+    /// [`Overload::Quota`] or [`Overload::Stored`] if the tenant or the node has no room.
+    pub fn admit_growth_to(&self, needed: u64) -> Result<(), Overload> {
+        let needed_bytes = needed.saturating_sub(self.bytes.load(Ordering::Relaxed));
+        let stored_bytes = self.node_total.load(Ordering::Relaxed);
+        let limit_bytes = self.node_limit;
+        if needed_bytes > 0 && stored_bytes + needed_bytes > limit_bytes {
+            return Err(Overload::Stored { needed_bytes, stored_bytes, limit_bytes });
+        }
+        self.grow_to(needed).map_err(Overload::Quota)
     }
 
     /// Sets the size, even if the tenant then exceeds its quota.

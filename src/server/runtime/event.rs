@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 use weir_policy::correction::DriftKind;
 use weir_policy::ids::{FeedName, SessionId, SubscriptionId, SystemVersion, WorkerId};
 use weir_policy::scheduling::Lane;
+use weir_protocol::alarms::Alarm;
 use weir_protocol::problem::ProblemKind;
 use weir_protocol::stream::frame::EndReason;
 use weir_protocol::values::timestamp::Timestamp;
@@ -129,6 +130,16 @@ pub enum Event {
         /// Time from the arrival of the first of a group of updates until the session accepted the
         /// group.
         waited: Duration,
+    },
+    /// These alarms have become durable.
+    AlarmsRaised {
+        session: SessionId,
+        alarms: Vec<Arc<Alarm>>,
+    },
+    /// A session has started on this node with these earlier alarms, whose states still hold.
+    AlarmsActive {
+        session: SessionId,
+        alarms: Vec<Arc<Alarm>>,
     },
     FramesConflated {
         session: SessionId,
@@ -317,6 +328,8 @@ impl Event {
             | Self::DriftDetected { session, .. }
             | Self::Corrected { session, .. }
             | Self::CostsAccepted { session, .. }
+            | Self::AlarmsRaised { session, .. }
+            | Self::AlarmsActive { session, .. }
             | Self::FramesConflated { session, .. }
             | Self::HeartbeatSent { session }
             | Self::SessionRestored { session, .. }
@@ -434,6 +447,12 @@ impl fmt::Display for Event {
             }
             Self::FeedGap { session, feed, count } => {
                 write!(f, "feed_gap {session} {feed} {count}")
+            }
+            Self::AlarmsRaised { session, alarms } => {
+                write!(f, "alarms_raised {session} {}", alarms.len())
+            }
+            Self::AlarmsActive { session, alarms } => {
+                write!(f, "alarms_active {session} {}", alarms.len())
             }
             Self::QuorumRecovered { session } => write!(f, "quorum_recovered {session}"),
             Self::SessionRejected { reason } => write!(f, "session_rejected {reason}"),

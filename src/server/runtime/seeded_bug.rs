@@ -138,10 +138,14 @@ pub enum SeededBug {
     StoresNoAlarms,
     /// A restored session has its alarms, but not the states that they have led to.
     ForgetsAlarmStates,
+    /// A checkpoint lacks the updates that the log before it does not have.
+    CheckpointSkipsHistory,
+    /// A checkpoint drops the logs that it should retain.
+    DropsHistory,
 }
 
 impl SeededBug {
-    pub const ALL: [Self; 60] = [
+    pub const ALL: [Self; 62] = [
         Self::AcknowledgesTooEarly,
         Self::PersistsTooLate,
         Self::SkipsDeduplication,
@@ -202,5 +206,7 @@ impl SeededBug {
         Self::ChecksOnlyLatest,
         Self::StoresNoAlarms,
         Self::ForgetsAlarmStates,
+        Self::CheckpointSkipsHistory,
+        Self::DropsHistory,
     ];
 }

@@ -18,8 +18,10 @@ use weir_solver::advanced::{ByteSize, Diagnosis};
 use weir_store::feed_log::FeedError;
 use weir_store::{NodeAddress, StorageError};
 
+use crate::history::HistoryError;
+
 /// `Retry-After` for a condition that ends when the requests in progress complete.
-const SHORT_RETRY: Duration = Duration::from_secs(1);
+pub(crate) const SHORT_RETRY: Duration = Duration::from_secs(1);
 /// `Retry-After` for an overloaded or unavailable server.
 const LONG_RETRY: Duration = Duration::from_secs(2);
 
@@ -59,6 +61,8 @@ pub enum NodeError {
     NoSolution,
     #[error("there is no alarm {after}: the session has had {last_id}")]
     UnknownAlarm { after: u64, last_id: u64 },
+    #[error(transparent)]
+    History(#[from] HistoryError),
     /// The solver failed, for example because a factorization does not fit in memory.
     #[error("{detail}")]
     Solver { kind: ProblemKind, detail: String },
@@ -272,8 +276,8 @@ impl From<NodeError> for Problem {
             )),
             Error::Name(NameError::Taken(name)) => problem(Kind::SessionExists).with_hint(format!(
                 "use the existing session, replace its system (`PUT \
-                 /api/v1/sessions/{name}/system`, or `Live.replace` in Python), or delete it first \
-                 to change its options"
+                 /api/v1/sessions/{name}/system`, or `Live.replace` in Python), change its options \
+                 (`PATCH /api/v1/sessions/{name}/options`), or delete it first"
             )),
             Error::Version(VersionError::Lost { .. } | VersionError::Forgotten { .. }) => {
                 problem(Kind::UpdateLost).with_hint(
@@ -305,6 +309,7 @@ impl From<NodeError> for Problem {
                 temporary(Kind::SolutionNotReady, LONG_RETRY)
             }
             Error::Solver { kind, .. } => problem(kind),
+            Error::History(error) => error.into(),
             Error::UnknownAlarm { .. } => problem(Kind::InvalidRequest).with_hint(
                 "the session may have been created again, or restored from a backup; read its \
                  alarms from the start",

@@ -2,15 +2,15 @@
 //! without running it. Versions are solved only to check them against their limits.
 
 use weir_protocol::alarms::CheckedVersions;
-use weir_protocol::storage::record::{Checkpoint, SessionRecord};
+use weir_protocol::live_options::LiveOptions;
+use weir_protocol::storage::record::SessionRecord;
 use weir_protocol::values::timestamp::Timestamp;
 use weir_runtime::moment::Moment;
-use weir_solver::advanced::{LinearSystem, NoSuggestions, SolverExt};
+use weir_solver::advanced::NoSuggestions;
 
 use crate::messages::FeedStep;
-use crate::prepared::PreparedSession;
-use crate::restore::RecoveryError;
-use crate::solve::{Arrival, Solve, SourcedUpdate, UpdateContent};
+use crate::restore::{RecoveryError, solve_of_record};
+use crate::solve::{Arrival, SourcedUpdate, UpdateContent};
 
 /// Returns `record` after the steps in `backlog`, which has one list for each of its feeds.
 /// No memory limit applies, because an export must not omit an update. O(nnz + edits), plus the
@@ -24,22 +24,14 @@ pub fn apply_backlog(
     now: Moment,
     wall_time: Timestamp,
 ) -> Result<SessionRecord, RecoveryError> {
-    let Checkpoint { matrix, b, network, rounding, x, version, accepted, reports } =
-        record.checkpoint;
-    let system = LinearSystem::new(matrix, b)?;
-    let PreparedSession { mut solver, stream, .. } =
-        PreparedSession::for_restore(system, x, record.options.clone(), record.stream.clone())
-            .and_then(|prepared| prepared.with_network(network))
-            .map_err(|error| RecoveryError::Solver(error.to_string()))?;
-    solver.set_rounding_errors(&rounding);
-    let mut solve = Solve::new(*solver, stream.max_x_partial_entries, stream.update_every);
-    solve.start_at_version(version, accepted, reports);
-    let mut rules = stream.alarms;
+    let mut solve =
+        solve_of_record(record.checkpoint, record.options.clone(), record.stream.clone())?;
+    let mut options = LiveOptions::of(&record.stream);
     // The backlog takes no time, so none of its states lasts for a delay.
-    if !rules.delay.is_zero() {
-        rules.versions = CheckedVersions::Latest;
+    if !options.alarms.delay.is_zero() {
+        options.alarms.versions = CheckedVersions::Latest;
     }
-    solve.start_checks(rules, &record.alarms, wall_time);
+    solve.start_checks(options, &record.alarms, wall_time);
     solve.check_before_update();
 
     let _guard = NoSuggestions::begin();

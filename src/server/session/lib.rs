@@ -11,6 +11,7 @@ mod effect;
 pub mod error;
 pub mod feed_backlog;
 pub mod handle;
+pub mod history;
 pub mod import;
 pub mod labels;
 pub mod messages;

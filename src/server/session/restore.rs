@@ -5,20 +5,24 @@
 //! own range of sequence numbers and versions (`policy::durability`), so a published number is
 //! never reused, even if the state that it referred to was not persisted.
 
+use std::mem::{replace, take};
+
 use weir_policy::durability;
 use weir_policy::ids::{FrameSequence, SessionId, SystemVersion};
-use weir_policy::reports::VotingRules;
 use weir_protocol::problem::warning::Warning;
 use weir_protocol::storage::record::{
     Checkpoint, CloseMarker, RecordError, SessionRecord, UpdateRecord, close_marker_from_bytes,
     updates_from_bytes,
 };
+use weir_protocol::stream::options::StreamOptions;
 use weir_protocol::values::timestamp::Timestamp;
-use weir_solver::advanced::{LinearSystem, SolverExt, SystemError, replay};
+use weir_solver::advanced::{LinearSystem, Replay, SolverExt, SystemError};
+use weir_solver::{CsrMatrix, Network, Options};
 use weir_store::StoredSession;
 
 use crate::messages::{ImportedState, RestoredState};
 use crate::prepared::PreparedSession;
+use crate::solve::Solve;
 
 /// A session rebuilt from the store and ready to open.
 pub struct RestoredSession {
@@ -185,8 +189,7 @@ pub fn replay_records(
     let updates = decode_updates(&mut record, updates)?;
     let has_updates = !updates.is_empty();
     if has_updates {
-        record.checkpoint =
-            apply_updates(record.checkpoint, updates, record.stream.voting_rules())?;
+        record = updates.iter().try_fold(RecordReplay::new(record)?, RecordReplay::apply)?.finish();
     }
     Ok(ReplayedRecords { record, has_updates, close_marker })
 }
@@ -211,19 +214,38 @@ pub fn replay_intact_prefix(
     Ok(replayed?.record)
 }
 
-fn apply_updates(
-    mut checkpoint: Checkpoint,
-    updates: Vec<UpdateRecord>,
-    rules: VotingRules,
-) -> Result<Checkpoint, RecoveryError> {
-    let system = LinearSystem::new(checkpoint.matrix, checkpoint.b)?;
-    let deltas = updates.iter().map(|entry| &*entry.delta);
-    let system = replay(system, &mut checkpoint.network, &mut checkpoint.rounding, deltas)
-        .map_err(|error| RecoveryError::System(error.to_string()))?;
-    (checkpoint.matrix, checkpoint.b) = system.into_parts();
-    for update in updates {
+/// A stored session to which updates are applied one at a time.
+pub(crate) struct RecordReplay {
+    /// Its system is in `system` meanwhile.
+    record: Box<SessionRecord>,
+    system: Box<Replay>,
+}
+
+impl RecordReplay {
+    /// O(nnz).
+    pub(crate) fn new(mut record: SessionRecord) -> Result<Self, RecoveryError> {
+        let checkpoint = &mut record.checkpoint;
+        let matrix = replace(&mut checkpoint.matrix, CsrMatrix::zero((0, 0)));
+        let system = LinearSystem::new(matrix, take(&mut checkpoint.b))?;
+        let system = Replay::new(system, checkpoint.network.take(), take(&mut checkpoint.rounding));
+        Ok(Self { record: Box::new(record), system: Box::new(system) })
+    }
+
+    pub(crate) fn network(&self) -> Option<&Network> {
+        self.system.network()
+    }
+
+    pub(crate) fn apply(mut self, update: &UpdateRecord) -> Result<Self, RecoveryError> {
+        self.system.apply(&update.delta).map_err(|error| {
+            RecoveryError::System(format!(
+                "version {} cannot be replayed: {error}",
+                update.version.0
+            ))
+        })?;
+
+        let SessionRecord { checkpoint, stream, .. } = &mut *self.record;
         if let Some(report) = &update.report {
-            let (_, votes) = checkpoint.reports.merge(report, rules);
+            let (_, votes) = checkpoint.reports.merge(report, stream.voting_rules());
             checkpoint.reports.record(report, votes, update.version);
         }
         if let Some((edits, time)) = update.delta.input_edits().zip(update.inputs_edited_at) {
@@ -233,8 +255,44 @@ fn apply_updates(
             checkpoint.accepted.insert_update(source, update.applied(), &update.delta);
         }
         checkpoint.version = update.version;
+        Ok(self)
     }
-    Ok(checkpoint)
+
+    /// Continues as the session does in the epoch that starts with `version`.
+    pub(crate) fn restored_as(mut self, version: SystemVersion) -> Self {
+        self.record.checkpoint.version = version;
+        self.record.checkpoint.reports.restart_fleet_memory();
+        self
+    }
+
+    /// O(nnz).
+    pub(crate) fn finish(self) -> SessionRecord {
+        let mut record = *self.record;
+        let checkpoint = &mut record.checkpoint;
+        let system;
+        (system, checkpoint.network, checkpoint.rounding) = self.system.finish();
+        (checkpoint.matrix, checkpoint.b) = system.into_parts();
+        checkpoint.x.resize(checkpoint.b.len(), 0.0);
+        record
+    }
+}
+
+/// Builds a solve for a stored session that does not run. O(nnz), plus the matrix analysis.
+pub(crate) fn solve_of_record(
+    checkpoint: Checkpoint,
+    options: Options,
+    stream: StreamOptions,
+) -> Result<Solve, RecoveryError> {
+    let Checkpoint { matrix, b, network, rounding, x, version, accepted, reports } = checkpoint;
+    let system = LinearSystem::new(matrix, b)?;
+    let PreparedSession { mut solver, stream, .. } =
+        PreparedSession::for_restore(system, x, options, stream)
+            .and_then(|prepared| prepared.with_network(network))
+            .map_err(|error| RecoveryError::Solver(error.to_string()))?;
+    solver.set_rounding_errors(&rounding);
+    let mut solve = Solve::new(*solver, stream.max_x_partial_entries, stream.update_every);
+    solve.start_at_version(version, accepted, reports);
+    Ok(solve)
 }
 
 /// Builds a new session from an exported one. As in a restore, its system may be unsolvable until

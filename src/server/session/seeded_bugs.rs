@@ -44,6 +44,9 @@ impl SeededBugs {
         let Some(bug) = self.bug else { return };
         match (&mut seed.restored, bug) {
             (_, SeededBug::IgnoresQuorum) => seed.stream.min_reporters = Some(1),
+            (_, SeededBug::DropsHistory) => {
+                seed.stream.history.iter_mut().for_each(|retention| retention.max_bytes = 0);
+            }
             (_, SeededBug::ChecksOnlyLatest) => {
                 seed.stream.alarms.versions = CheckedVersions::Latest
             }
@@ -150,6 +153,10 @@ impl SeededBugs {
                 ) => {
                     logged.alarms.alarms.clear();
                 }
+                (
+                    Effect::Persist { record: StoreWrite::Checkpoint(record), .. },
+                    SeededBug::CheckpointSkipsHistory,
+                ) => record.history.iter_mut().for_each(|history| history.unlogged.clear()),
                 (Effect::Publish { frames, .. }, _) => {
                     for frame in frames {
                         corrupt_frame(&mut frame.body, bug);

@@ -10,6 +10,7 @@ mod cluster;
 mod error;
 pub mod feed_log;
 pub mod folder;
+pub mod history;
 mod inventory;
 pub mod layout;
 pub mod local_feeds;

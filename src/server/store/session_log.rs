@@ -5,6 +5,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use weir_policy::access::Tenant;
+use weir_policy::history::Archive;
 use weir_policy::ids::{SessionId, SystemVersion};
 use weir_policy::roster::{Roster, RosterChange};
 use weir_runtime::clock::Clock;
@@ -12,6 +13,7 @@ use weir_runtime::clock::Clock;
 use crate::cluster::{Cluster, NodeAddress};
 use crate::error::{StorageError, WriteFailures};
 use crate::feed_log::FeedLog;
+use crate::history::History;
 use crate::inventory::Inventory;
 
 /// A durable store for the records of sessions. Calls block on disk or network I/O.
@@ -58,6 +60,9 @@ pub trait SessionLog: Send {
     /// if it is missing, or belongs to another node that has a lease.
     fn read(&mut self, session: SessionId) -> Result<Option<StoredSession>, StorageError>;
 
+    /// Opens the logs of `session` for reading, whichever node owns it. This reads no records yet.
+    fn history(&mut self, session: SessionId) -> Result<Box<dyn History>, StorageError>;
+
     /// Applies `change`, if any, and returns the tenant's roster. If two nodes add the same name,
     /// the first wins. O(agents).
     fn roster(
@@ -92,12 +97,19 @@ pub trait SessionLog: Send {
 /// or deleting it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum StorageWrite {
-    /// Replaces all records of the session with a full snapshot, written in `epoch`.
-    Checkpoint { session: SessionId, epoch: u64, version: SystemVersion, record: Vec<u8> },
+    /// Replaces all records of the session with a full snapshot, written in `epoch`. With `archive`, the
+    /// records of earlier commits become a segment of the session's history.
+    Checkpoint {
+        session: SessionId,
+        epoch: u64,
+        version: SystemVersion,
+        record: Vec<u8>,
+        archive: Option<Archive>,
+    },
     /// Appends an encoded group of updates to a session's stored data, after its checkpoint.
     /// `number` must increase from record to record. `version` is that of the last update, if any.
     Updates { session: SessionId, number: u64, version: Option<SystemVersion>, record: Vec<u8> },
-    /// Deletes all records of the session.
+    /// Deletes all records of the session, and its history.
     Delete(SessionId),
 }
 
@@ -116,6 +128,15 @@ impl StorageWrite {
             Self::Checkpoint { record, .. } | Self::Updates { record, .. } => record,
             Self::Delete(_) => &[],
         }
+    }
+
+    /// Returns what the last checkpoint or deletion among the `writes` of one session asks to retain.
+    pub fn last_archive<'w>(writes: impl DoubleEndedIterator<Item = &'w Self>) -> Option<Archive> {
+        writes.rev().find_map(|write| match write {
+            Self::Checkpoint { archive, .. } => Some(*archive),
+            Self::Delete(_) => Some(None),
+            Self::Updates { .. } => None,
+        })?
     }
 
     pub fn is_deletion(&self) -> bool {

@@ -274,7 +274,7 @@ impl SessionRequest {
         match self {
             Self::Update(updates) => SourcedUpdate::required_permission(updates),
             Self::DescribeToAgent => Permission::Report,
-            Self::Export | Self::Delete => Permission::Solve,
+            Self::Export | Self::Delete | Self::Query(Query::ChangeOptions(_)) => Permission::Solve,
             Self::Query(_)
             | Self::CatchUp
             | Self::PersistCursor { .. }

@@ -15,6 +15,7 @@ use weir_runtime::event::Event;
 use weir_runtime::measurement::Measurement;
 use weir_runtime::origin::Scope;
 
+use crate::alarm_alerts::{AlarmAlerts, DueAlert, Observed};
 use crate::destination::Delivery;
 use crate::lock::lock;
 use crate::log_line;
@@ -22,7 +23,7 @@ use crate::log_line;
 /// Remaining validity below which a TLS certificate is reported.
 const CERTIFICATE_NOTICE: Duration = Duration::from_secs(14 * 24 * 3_600);
 /// Number of send intervals after which an alert ends unless it recurs or is sent again.
-const HOLD_INTERVALS: u32 = 5;
+pub(crate) const HOLD_INTERVALS: u32 = 5;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct Kind {
@@ -82,6 +83,7 @@ impl Alert {
 /// The alerts to send, each with its end time.
 pub(crate) struct Batch {
     pub alerts: Vec<(Alert, Timestamp)>,
+    pub alarms: Vec<DueAlert>,
     revision: u64,
 }
 
@@ -97,6 +99,8 @@ struct Table {
 
 pub(crate) struct Alerts {
     table: Mutex<Table>,
+    /// It stays empty unless the alerts are sent anywhere.
+    alarms: Mutex<AlarmAlerts>,
     /// Notified when there is something that must be sent at once.
     pub urgent: Notify,
     pub clock: Clock,
@@ -107,10 +111,20 @@ pub(crate) struct Alerts {
 
 impl Alerts {
     pub(crate) fn new(clock: Clock, interval: Duration, delivery: Option<Delivery>) -> Self {
-        Self { table: Mutex::default(), urgent: Notify::new(), clock, interval, delivery }
+        let alarms = Mutex::new(AlarmAlerts::new(interval));
+        Self { table: Mutex::default(), alarms, urgent: Notify::new(), clock, interval, delivery }
     }
 
     pub(crate) fn observe(&self, event: &Event, scope: &Scope) {
+        if let Some(delivery) = self.delivery.as_ref().filter(|_| AlarmAlerts::concerns(event)) {
+            let Observed { is_urgent, dropped } =
+                lock(&self.alarms).observe(event, scope, self.clock.wall());
+            delivery.dropped.inc_by(dropped);
+            if is_urgent {
+                self.wake_sender();
+            }
+        }
+
         let raise = |kind| self.raise(&mut lock(&self.table), kind, event, scope);
         let resolve = |kind| self.resolve(&mut lock(&self.table), kind);
         match event {
@@ -227,6 +241,9 @@ impl Alerts {
         for (_, alert) in table.alerts.extract_if(.., is_obsolete) {
             self.count_if_dropped(&alert);
         }
+        if let Some(delivery) = &self.delivery {
+            delivery.dropped.inc_by(lock(&self.alarms).remove_ended(now));
+        }
     }
 
     pub(crate) fn unresolved(&self) -> Vec<AlertStatus> {
@@ -258,10 +275,13 @@ impl Alerts {
         let with_end =
             |alert: &Alert| (alert.clone(), alert.ends_at.unwrap_or(self.hold_from(now)));
         let alerts = table.alerts.values().filter(is_due).map(with_end).collect();
-        Batch { alerts, revision: table.revision }
+        Batch { alerts, alarms: lock(&self.alarms).due(now), revision: table.revision }
     }
 
     pub(crate) fn mark_delivered(&self, batch: &Batch) {
+        if lock(&self.alarms).mark_delivered(&batch.alarms, self.clock.wall()) {
+            self.wake_sender();
+        }
         let mut table = lock(&self.table);
         table.delivered_revision = batch.revision;
         for alert in table.alerts.values_mut() {
@@ -273,7 +293,8 @@ impl Alerts {
     /// Returns whether nothing is waiting to be sent.
     pub(crate) fn is_delivered(&self) -> bool {
         let table = lock(&self.table);
-        self.delivery.is_none() || table.delivered_revision == table.revision
+        self.delivery.is_none()
+            || (table.delivered_revision == table.revision && lock(&self.alarms).is_delivered())
     }
 }
 

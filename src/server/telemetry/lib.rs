@@ -6,6 +6,7 @@
 
 #![warn(clippy::print_stderr, clippy::print_stdout)]
 
+mod alarm_alerts;
 mod alertmanager;
 mod alerts;
 mod destination;
@@ -18,6 +19,7 @@ mod log_line;
 mod log_text;
 mod logs;
 mod metrics;
+pub mod output_metrics;
 mod recording_queue;
 mod repeats;
 mod traces;

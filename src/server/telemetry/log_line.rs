@@ -70,6 +70,8 @@ pub(crate) fn classify(event: &Event) -> Option<(Level, &'static str)> {
         Event::QuantumStarted { .. } => (Level::TRACE, "quantum_started"),
         Event::QuantumDone { .. } => (Level::TRACE, "quantum_done"),
         Event::CostsAccepted { .. } => (Level::TRACE, "costs_accepted"),
+        Event::AlarmsRaised { .. } => (Level::DEBUG, "alarms_raised"),
+        Event::AlarmsActive { .. } => (Level::DEBUG, "alarms_active"),
         Event::Relayed { .. } => (Level::TRACE, "relayed"),
         Event::Measured(_) | Event::TlsCertificateChecked { .. } => return None,
     })

@@ -6,6 +6,7 @@ pub(crate) mod certificate_client;
 pub(crate) mod client;
 pub(crate) mod cost_sender;
 pub(crate) mod follower;
+pub(crate) mod history_client;
 pub(crate) mod input_client;
 pub(crate) mod memory_checks;
 pub(crate) mod name_client;

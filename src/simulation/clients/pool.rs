@@ -312,6 +312,11 @@ impl MachinePool {
         self.machines[0].store()?.loss_cause(session)
     }
 
+    /// Returns whether an injected fault has corrupted a record in the history of `session`.
+    pub(crate) fn has_damaged_history(&self, session: SessionId) -> bool {
+        self.machines[0].store().is_some_and(|store| store.has_damaged_history(session))
+    }
+
     /// Returns a fault that has undone an acknowledged change of `name`.
     pub(crate) fn name_loss_cause(&self, name: SessionName) -> Option<LossCause> {
         self.machines[0].store()?.name_loss_cause(name)

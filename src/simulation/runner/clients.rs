@@ -19,6 +19,7 @@ use crate::checks::findings::SharedFindings;
 use crate::checks::subscriber_copy::{Selection, SubscriberCopy};
 use crate::clients::agents::announce_false_reports;
 use crate::clients::client::Client;
+use crate::clients::history_client::HistoryClient;
 use crate::clients::input_client::InputClient;
 use crate::clients::name_client::NameClient;
 use crate::clients::network_client::NetworkClient;
@@ -30,6 +31,7 @@ use crate::cluster::machine::Machine;
 use crate::scenario::DurabilityPlan;
 use crate::scenario::faults::FaultKind;
 use crate::scenario::inputs_plan::InputsPlan;
+use crate::scenario::recorded_history::RecordedHistory;
 use crate::scenario::session_plan::{CostsPlan, ReusePlan, SessionPlan};
 use crate::scenario::storm_plan::StormPlan;
 use crate::trace::Trace;
@@ -86,6 +88,7 @@ impl Simulation {
     ) -> LocalBoxFuture<'static, bool> {
         let plan = template.plan.clone();
         let table = template.table.clone();
+        let history = template.history.clone();
         let storm_target = template.storm_target.clone();
         let prepare =
             move || template.prepare().expect("`build_templates` has prepared this session");
@@ -101,7 +104,9 @@ impl Simulation {
             findings: findings.clone(),
         };
 
-        if !parts.plan.script.is_empty() {
+        if let Some(history) = history {
+            self.history_client(parts, history)
+        } else if !parts.plan.script.is_empty() {
             self.script_client(parts)
         } else if let Some(reuse) = parts.plan.reuse {
             self.name_client(parts, reuse)
@@ -128,6 +133,19 @@ impl Simulation {
             auditor: self.auditor(),
         };
         Box::pin(script.run())
+    }
+
+    fn history_client(
+        &self,
+        parts: ClientParts,
+        history: Rc<RecordedHistory>,
+    ) -> LocalBoxFuture<'static, bool> {
+        let ClientParts { label, plan, prepare, clock, trace, machines, findings } = parts;
+        let rng = self.rng("link", &plan.name);
+        Box::pin(
+            HistoryClient { label, plan, history, prepare, clock, trace, machines, findings }
+                .run(rng),
+        )
     }
 
     fn name_client(&self, parts: ClientParts, reuse: ReusePlan) -> LocalBoxFuture<'static, bool> {
@@ -159,6 +177,7 @@ impl Simulation {
             label,
             name: plan.name,
             opens_at: plan.client.opens_at.0,
+            has_history: plan.history.is_some(),
             prepare,
             costs,
             table,

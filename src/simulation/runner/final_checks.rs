@@ -146,7 +146,7 @@ fn describe_unfinished(session: &SessionPlan) -> String {
     let gives_up = session.client.reconnects_after.is_none()
         && session.script.is_empty()
         && session.reuse.is_none()
-        && !session.is_network();
+        && !session.has_own_client();
     let hint =
         if gives_up { "; it retries nothing unless `client.reconnects_after` is set" } else { "" };
     format!("the client did not finish{hint}")

@@ -8,8 +8,8 @@ use weir_protocol::stream::options::StreamOptions;
 use weir_runtime::entropy::Entropy;
 use weir_session::prepared::PreparedSession;
 use weir_solver::Options;
-use weir_solver::advanced::LinearSystem;
 use weir_solver::advanced::analysis::Analysis;
+use weir_solver::advanced::{LinearSystem, SolverExt};
 
 use super::RunError;
 use crate::checks::edge_table::EdgeTable;
@@ -17,6 +17,7 @@ use crate::checks::input_model::input_definitions;
 use crate::clients::agents::REPORTED_ROWS;
 use crate::clients::storm::StormTarget;
 use crate::scenario::Scenario;
+use crate::scenario::recorded_history::RecordedHistory;
 use crate::scenario::session_plan::SessionPlan;
 
 /// The linear system, its analysis and the options from which a simulated client builds its session
@@ -26,6 +27,8 @@ pub(super) struct SessionTemplate {
     system: LinearSystem,
     /// Present if the system is a network.
     pub table: Option<EdgeTable>,
+    /// Present if the system and its updates come from a history.
+    pub history: Option<Rc<RecordedHistory>>,
     analysis: Analysis,
     options: Options,
     stream: StreamOptions,
@@ -45,6 +48,10 @@ impl SessionTemplate {
             let inputs = if has_inputs { input_definitions(table) } else { vec![] };
             prepared.solver.set_network(table.network(inputs))?;
         }
+        if let Some(history) = &self.history {
+            prepared.solver.set_rounding_errors(&history.start.rounding_errors());
+            return prepared.with_network(history.start.network.as_deref().cloned());
+        }
         Ok(prepared)
     }
 }
@@ -61,10 +68,15 @@ pub(super) fn build_templates(
         // Each session has its own RNG stream, so its system is independent of the other sessions.
         let mut rng = entropy.stream(&format!("system/{}", plan.name));
         let system_seed = rng.random();
-        let system = plan
-            .system
-            .build(system_seed)
-            .map_err(|error| RunError::System { session: session(), error })?;
+        let system_error = |error| RunError::System { session: session(), error };
+        let history = plan.system.history().map_err(system_error)?.map(Rc::new);
+        if let Some(history) = &history {
+            plan.validate_replay_time(history, scenario.time_limit.0)?;
+        }
+        let system = match &history {
+            Some(history) => LinearSystem::clone(&history.start.system),
+            None => plan.system.build(system_seed).map_err(system_error)?,
+        };
         let analysis = Analysis::new(&system);
         let options = plan.solve_options()?;
         let mut stream = plan.stream_options();
@@ -76,8 +88,16 @@ pub(super) fn build_templates(
         });
         let plan = plan.clone();
         let table = plan.system.edge_table(system_seed);
-        let template =
-            SessionTemplate { plan, system, table, analysis, options, stream, storm_target };
+        let template = SessionTemplate {
+            plan,
+            system,
+            table,
+            history,
+            analysis,
+            options,
+            stream,
+            storm_target,
+        };
         template.prepare().map_err(|error| RunError::Rejected { session: session(), error })?;
         templates.push(template);
     }

@@ -72,6 +72,12 @@ pub enum ScenarioError {
     Inputs { session: String, requirement: &'static str },
     #[error("session `{session}`: a `network` requires {requirement}")]
     Network { session: String, requirement: &'static str },
+    #[error("session `{session}`: a `history` requires {requirement}")]
+    History { session: String, requirement: &'static str },
+    #[error(
+        "session `{session}`: the replay takes {needed:.1?}; raise `time_limit` or its `speed`"
+    )]
+    LongReplay { session: String, needed: std::time::Duration },
     #[error("session `{session}`: `reuse` requires {requirement}")]
     Reuse { session: String, requirement: &'static str },
     #[error("session `{session}`: {requirement}")]

@@ -10,6 +10,7 @@ pub mod inputs_plan;
 pub(crate) mod node_name;
 pub(crate) mod objective;
 mod place;
+pub mod recorded_history;
 pub(crate) mod script_plan;
 pub(crate) mod serde_defaults;
 pub mod session_plan;
@@ -318,7 +319,9 @@ impl Scenario {
     #[must_use]
     pub fn with_base_dir(mut self, dir: &Path) -> Self {
         for session in &mut self.sessions {
-            if let SystemPlan::File { path } = &mut session.system {
+            if let SystemPlan::File { path } | SystemPlan::History { path, .. } =
+                &mut session.system
+            {
                 *path = dir.join(&*path);
             }
         }

@@ -9,6 +9,7 @@ use weir_solver::advanced::LinearSystem;
 use weir_solver::gallery::{self, GalleryError};
 
 use crate::checks::edge_table::EdgeTable;
+use crate::scenario::recorded_history::{HistoryFileError, RecordedHistory};
 
 const IEEE118: &[u8] = include_bytes!("../../../scenarios/systems/ieee118.mtx");
 const IEEE118_B: &[u8] = include_bytes!("../../../scenarios/systems/ieee118_b.mtx");
@@ -45,6 +46,15 @@ pub enum SystemPlan {
         /// Path relative to the scenario file.
         path: PathBuf,
     },
+    /// A history that a server has exported. The session starts with its first system, and the client
+    /// sends its updates at their recorded intervals. At the end, `A` and `b` must be those of the history.
+    History {
+        /// Path relative to the scenario file.
+        path: PathBuf,
+        /// How many times as fast as they were recorded the updates are sent. Defaults to 1.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        speed: Option<f64>,
+    },
 }
 
 /// The error returned when a session's system cannot be generated or read.
@@ -54,6 +64,8 @@ pub enum SystemError {
     Gallery(#[from] GalleryError),
     #[error(transparent)]
     File(#[from] FileError),
+    #[error(transparent)]
+    History(#[from] HistoryFileError),
 }
 
 impl SystemPlan {
@@ -63,10 +75,24 @@ impl SystemPlan {
         Some(EdgeTable::generate(buses, seed))
     }
 
+    /// Returns how many times as fast as it was recorded a history is replayed.
+    pub(crate) fn replay_speed(&self) -> f64 {
+        if let Self::History { speed: Some(speed), .. } = self { *speed } else { 1.0 }
+    }
+
+    /// Reads the history, if the system comes from one.
+    pub(crate) fn history(&self) -> Result<Option<RecordedHistory>, SystemError> {
+        let Self::History { path, .. } = self else { return Ok(None) };
+        Ok(Some(RecordedHistory::read(path)?))
+    }
+
     /// Generates the system with random values from `seed`, or reads it from its file.
     pub fn build(&self, seed: u64) -> Result<LinearSystem, SystemError> {
         let system = match *self {
             Self::File { ref path } => return Ok(read_system(path, None)?.0),
+            Self::History { ref path, .. } => {
+                return Ok(LinearSystem::clone(&RecordedHistory::read(path)?.start.system));
+            }
             Self::Ieee118 {} => return Ok(parse_system(Path::new("ieee118"), IEEE118, IEEE118_B)?),
             Self::Poisson2d { side } => gallery::poisson_2d(side, seed),
             Self::Poisson3d { side } => gallery::poisson_3d(side, seed),

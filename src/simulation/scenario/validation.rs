@@ -142,6 +142,7 @@ impl Scenario {
             user.validate_costs()?;
             user.validate_inputs()?;
             user.validate_network(is_sync && !self.validators)?;
+            user.validate_history(is_sync && !self.validators, self.time_limit.0)?;
             user.validate_reuse(is_sync && !self.validators)?;
             user.validate_agents()?;
             user.validate_client()?;
@@ -227,8 +228,8 @@ impl Scenario {
             return Err(ScenarioError::Storm { requirement: RELAY_REQUIREMENT });
         }
         if !self.user_sessions().iter().any(|session| storm.targets(session)) {
-            let requirement = "a session that is not a `network`, and has no `script`, `reuse`, \
-                               `memory_faults` or `client.disconnects_at`";
+            let requirement = "a session that is not a `network` or a `history`, and has no `script`, \
+                               `reuse`, `memory_faults` or `client.disconnects_at`";
             return Err(ScenarioError::Storm { requirement });
         }
         Ok(())

@@ -37,7 +37,10 @@ pub use crate::error::Diagnosis;
 pub use crate::network::alerts::{Alerts, Observation, WatchRules};
 pub use crate::network::labels::Labels;
 pub use crate::network::names::NoSuggestions;
-pub use crate::network::{Applied, EntryError, LimitChange, ReplayError, RoundingErrors, replay};
+pub use crate::network::{
+    Applied, EntryError, LimitChange, Replay, ReplayError, RoundingErrors, Subject, SubjectKind,
+    replay,
+};
 pub use crate::sparse::assembly::{assemble, matrix_errors};
 pub use crate::sparse::csr::{LinearSystem, MatrixArrays, Rows, SystemError, SystemField};
 #[cfg(feature = "rayon")]
@@ -56,6 +59,7 @@ pub use crate::types::timer::Timer;
 pub use crate::types::update::{
     BIndex, Edit, EditError, EntryIndex, MAX_VALUE, UpdateError, UpdateField, UpdateParts,
 };
+pub use crate::what_if::explanation::{Contribution, Explanation, explain};
 
 /// Matrix analysis: symmetry, diagonal dominance, definiteness, and which methods will converge.
 pub mod analysis {

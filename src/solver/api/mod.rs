@@ -11,6 +11,7 @@ use crate::analysis::Analysis;
 use crate::driver::{Driver, Failure, Mode, Selection, Step};
 use crate::error::{Diagnosis, Error};
 use crate::factorization::{BlockSolution, Factorization};
+use crate::network::weights::WeightSummary;
 use crate::network::{Network, RoundingErrors};
 use crate::sparse::csr::{CsrMatrix, LinearSystem};
 use crate::sparse::input::Matrix;
@@ -114,6 +115,8 @@ pub struct Solver {
     pub(crate) rounding: RoundingErrors,
     /// The factorization of the latest what-if snapshot.
     pub(crate) inverse: Option<Arc<Inverse>>,
+    /// Present once the outputs of edges have been read, until `A` changes.
+    pub(crate) weights: Option<WeightSummary>,
 }
 
 impl Solver {
@@ -161,7 +164,14 @@ impl Solver {
             driver.check_live().map_err(Diagnosis::NotLive)?;
         }
         let rounding = RoundingErrors::default();
-        Ok(Self { driver, factorization: None, network: None, rounding, inverse: None })
+        Ok(Self {
+            driver,
+            factorization: None,
+            network: None,
+            rounding,
+            inverse: None,
+            weights: None,
+        })
     }
 
     /// Returns a live solver for another `system`, as the next version. It starts from `x`, padded
@@ -189,6 +199,7 @@ impl Solver {
     /// place.
     pub(crate) fn matrix_changed(&mut self) {
         self.factorization = None;
+        self.weights = None;
         if self.inverse.as_ref().is_some_and(|inverse| self.shares_factor(&inverse.factorization)) {
             self.inverse = None;
         }

@@ -9,6 +9,7 @@ use crate::network::alerts::Alerts;
 use crate::network::edges::Edges;
 use crate::network::islands::Islands;
 use crate::network::outputs::{Errors, LimitState, OutputSelection, OutputValue, Reading};
+use crate::network::weights::WeightSummary;
 use crate::network::{Applied, Changes, Network, apply_update, check_length};
 use crate::sparse::csr::CsrMatrix;
 use crate::types::error_bound::{BoundKind, ErrorBound};
@@ -55,6 +56,7 @@ impl Solver {
         self.driver.set_assembled(network.has_edges());
         self.network = Some(network);
         self.inverse = None;
+        self.weights = None;
         Ok(())
     }
 
@@ -108,43 +110,47 @@ impl Solver {
             }
         }
 
-        let describe =
-            |reading: &Reading<'_>| indices.iter().map(|&index| reading.value(index)).collect();
+        let describe = |reading: &Reading<'_>, _: &[f64]| {
+            indices.iter().map(|&index| reading.value(index)).collect()
+        };
         Ok(self.read_iterate(&indices, &islands, describe))
     }
 
     /// Implements [`SolverExt::screen_limits`](crate::advanced::SolverExt::screen_limits).
     pub(crate) fn outputs_of_concern(&mut self, alerts: &Alerts) -> Vec<OutputValue> {
         let Some(network) = self.network() else { return vec![] };
-        let limited = network.limited_outputs();
-        let alerted =
-            BTreeSet::from_iter(alerts.names().filter_map(|name| network.find_output(name)));
+        let is_limited = |index: &usize| network.limits[*index].is_set();
+        let plain = (network.edge_count()..network.output_count()).filter(is_limited);
+        let plain = Vec::from_iter(plain);
+        let alerted = alerts.names().filter_map(|name| network.find_output(name));
+        let mut concerning = BTreeSet::from_iter(alerted.filter(is_limited));
 
-        let describe = |reading: &Reading<'_>| {
-            let is_of_concern = |index: &usize| {
-                reading.state(*index) != LimitState::Within || alerted.contains(index)
-            };
-            limited
-                .iter()
-                .copied()
-                .filter(is_of_concern)
-                .map(|index| reading.value(index))
-                .collect()
+        let describe = |reading: &Reading<'_>, x: &[f64]| {
+            let candidates = reading.edges_near_limits(x).into_iter().chain(plain.iter().copied());
+            concerning
+                .extend(candidates.filter(|&index| reading.state(index) != LimitState::Within));
+            concerning.into_iter().map(|index| reading.value(index)).collect()
         };
-        self.read_iterate(&limited, &self.islands(), describe)
+        let islands = self.islands();
+        self.read_iterate(&plain, &islands, describe)
     }
 
     fn edges(&self) -> Option<&Edges> {
         self.network()?.edges.as_ref()
     }
 
-    fn islands(&self) -> Islands {
-        self.edges().map(|edges| Islands::find(edges, &Changes::default())).unwrap_or_default()
+    fn edges_with_weights(&mut self) -> Option<(&Edges, &mut WeightSummary)> {
+        let edges = self.network.as_ref()?.edges.as_ref()?;
+        Some((edges, self.weights.get_or_insert_with(|| WeightSummary::new(edges))))
+    }
+
+    fn islands(&mut self) -> Islands {
+        self.edges_with_weights().map(|(edges, weights)| weights.islands(edges)).unwrap_or_default()
     }
 
     /// Returns whether the residual alone proves a bound on every flow, as it does without negative weights.
-    fn are_flows_provable(&self) -> bool {
-        self.edges().is_some_and(|edges| edges.negative_count() == 0)
+    fn are_flows_provable(&mut self) -> bool {
+        self.edges_with_weights().is_some_and(|(_, weights)| !weights.has_negative)
     }
 
     /// Returns whether the outputs should come from the factorization of a snapshot, instead of from `x`.
@@ -163,7 +169,7 @@ impl Solver {
         &mut self,
         indices: &[usize],
         islands: &Islands,
-        read: impl FnOnce(&Reading<'_>) -> T,
+        read: impl FnOnce(&Reading<'_>, &[f64]) -> T,
     ) -> T {
         let are_flows_provable = self.are_flows_provable();
         let bound = if are_flows_provable { ErrorBound::NONE } else { self.error_bound() };
@@ -177,9 +183,9 @@ impl Solver {
         x.push(0.0);
 
         // The solver's bound refers to `A`, whose sums of weights are rounded. These refer to the edges.
-        if let Some(edges) = self.edges() {
+        if let Some((edges, weights)) = self.edges_with_weights() {
             let residual = flow_residual_bound(edges, islands, &x);
-            let x_error = || mul_up(edges.max_resistance(), residual);
+            let mut x_error = || mul_up(weights.max_resistance(edges), residual);
             if are_flows_provable {
                 let reads_x = indices.iter().any(|&index| index >= edges.values.len());
                 errors.flow = Some(residual);
@@ -194,7 +200,7 @@ impl Solver {
         let empty = Network::empty(self.order());
         let network = self.network().unwrap_or(&empty);
         let changes = &Changes::default();
-        read(&Reading { network, changes, islands, x: &|node| x[node as usize], errors })
+        read(&Reading { network, changes, islands, x: &|node| x[node as usize], errors }, &x)
     }
 
     /// Returns a snapshot of the current system for what-if and sensitivity queries. Later updates

@@ -25,19 +25,18 @@ impl Network {
         self.limits.iter().any(|limits| limits.is_set())
     }
 
-    /// Returns the limits that `successor` changes or lacks. O(m log m) for m outputs.
+    /// Returns the limits that `successor` sets, changes or lacks. O(m log m) for m outputs.
     pub fn limit_changes_in(&self, successor: Option<&Self>) -> Vec<LimitChange> {
         let earlier = self.named_limits(0..self.output_count()).collect();
         successor.unwrap_or(&Self::empty(0)).changes_since(earlier)
     }
 
-    /// Iterates over the names and limits of those `outputs` that have a limit.
+    /// Iterates over the names and limits of `outputs`.
     pub(super) fn named_limits(
         &self,
         outputs: impl Iterator<Item = usize>,
     ) -> impl Iterator<Item = (String, Limits)> {
-        let limited = outputs.filter(|&index| self.limits[index].is_set());
-        limited.map(|index| (self.output_name(index).to_owned(), self.limits[index]))
+        outputs.map(|index| (self.output_name(index).to_owned(), self.limits[index]))
     }
 
     /// Returns the `earlier` limits that differ from the current ones.

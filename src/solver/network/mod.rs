@@ -17,8 +17,10 @@ mod plan;
 mod replay;
 mod rounding;
 mod structure;
+mod subject;
 mod target;
 mod topology;
+pub(crate) mod weights;
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -37,8 +39,9 @@ use inputs::Inputs;
 pub use limit_changes::LimitChange;
 use names::Names;
 pub use plan::Applied;
-pub use replay::{ReplayError, replay};
+pub use replay::{Replay, ReplayError, replay};
 pub use rounding::{EntryError, RoundingErrors};
+pub use subject::{Subject, SubjectKind};
 use topology::Terminals;
 
 /// Labels for the unknowns of a system, named inputs and outputs, and optionally the edges that define it.

@@ -222,6 +222,39 @@ impl Reading<'_> {
         estimate(value, bound, self.errors.x_kind)
     }
 
+    /// Returns the edges with a limit whose state may not be `Within`, in one pass. `x` must have the
+    /// values of this reading, which must have no changes. Few edges are near a limit, so this spares
+    /// the others the directed rounding of [`state`](Self::state).
+    pub(crate) fn edges_near_limits(&self, x: &[f64]) -> Vec<usize> {
+        /// Exceeds the relative rounding error that the bound of a flow includes.
+        const ROUNDING: f64 = 64.0 * f64::EPSILON;
+
+        let Some(edges) = &self.network.edges else { return vec![] };
+        let limits = &self.network.limits[..edges.values.len()];
+        if !self.islands.groups.is_empty() {
+            return (0..limits.len()).filter(|&edge| limits[edge].is_set()).collect();
+        }
+
+        // Each margin is twice the bound of its flow, or more.
+        let (fixed_margin, margin_per_weight) = match self.errors.flow {
+            Some(bound) => (2.0 * bound + f64::MIN_POSITIVE.sqrt(), 0.0),
+            None => (f64::MIN_POSITIVE.sqrt(), 4.0 * self.errors.x),
+        };
+        let mut near = vec![];
+        let rows = edges.topology.ends.iter().zip(&edges.values).zip(limits);
+        for (edge, ((&[from, to], values), limits)) in rows.enumerate() {
+            let flow = values.flow(x[from as usize], x[to as usize]);
+            let rounding = ROUNDING * (flow.abs() + values.offset_scale());
+            let margin = fixed_margin + margin_per_weight * values.weight.abs() + rounding;
+            let [min, max] = limits.range();
+            let is_clear = flow - margin > min && flow + margin < max;
+            if !is_clear && limits.is_set() {
+                near.push(edge);
+            }
+        }
+        near
+    }
+
     pub(crate) fn limits(&self, index: usize) -> Limits {
         lookup(&self.changes.limits, index as u32).unwrap_or(self.network.limits[index])
     }

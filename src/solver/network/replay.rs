@@ -31,10 +31,43 @@ pub fn replay<'a>(
     rounding: &mut RoundingErrors,
     updates: impl IntoIterator<Item = &'a Update>,
 ) -> Result<LinearSystem, ReplayError> {
-    let mut storage = Storage::new(system);
+    let mut replay = Replay::new(system, network.take(), std::mem::take(rounding));
     for (index, update) in updates.into_iter().enumerate() {
-        apply_update(update, &mut storage, network, rounding)
-            .map_err(|error| ReplayError::Rejected { index, error })?;
+        replay.apply(update).map_err(|error| ReplayError::Rejected { index, error })?;
     }
-    Ok(storage.into_system())
+    let system;
+    (system, *network, *rounding) = replay.finish();
+    Ok(system)
+}
+
+/// A system to which updates are applied one at a time, as in [`replay`].
+pub struct Replay {
+    storage: Storage,
+    network: Option<Network>,
+    rounding: RoundingErrors,
+}
+
+impl Replay {
+    /// O(nnz).
+    pub fn new(system: LinearSystem, network: Option<Network>, rounding: RoundingErrors) -> Self {
+        Self { storage: Storage::new(system), network, rounding }
+    }
+
+    /// Applies `update` atomically, in logarithmic time per edit.
+    ///
+    /// # Errors
+    /// Fails if it is invalid for the current system.
+    pub fn apply(&mut self, update: &Update) -> Result<(), Error> {
+        apply_update(update, &mut self.storage, &mut self.network, &mut self.rounding).map(drop)
+    }
+
+    /// Returns the current labels, edges, inputs and outputs, if the system has any.
+    pub fn network(&self) -> Option<&Network> {
+        self.network.as_ref()
+    }
+
+    /// Returns what the updates have made of the arguments of [`new`](Self::new). O(nnz).
+    pub fn finish(self) -> (LinearSystem, Option<Network>, RoundingErrors) {
+        (self.storage.into_system(), self.network, self.rounding)
+    }
 }

@@ -9,6 +9,7 @@ mod baseline;
 mod cases;
 mod comparison;
 mod compensation;
+pub(crate) mod explanation;
 mod flow_gain;
 mod ranking;
 pub(crate) mod report;

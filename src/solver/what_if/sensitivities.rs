@@ -94,12 +94,7 @@ impl WhatIf {
         let output = base.read(|reading| reading.value(index));
         let count = if output.value.is_some() { count } else { 0 };
 
-        let mut z = base
-            .inverse
-            .factorization
-            .solve_with_bounds(&self.gradient(index)[..n], Orientation::Transposed, cancel)?
-            .x;
-        z.push(0.0);
+        let z = self.adjoint(index, cancel)?;
 
         let nodes = || (0..n).filter(|&node| !network.is_vacant(node));
         let grounded = nodes().filter(|&node| base.islands.of(node as u32).is_none());
@@ -172,6 +167,15 @@ impl WhatIf {
                 ends.into_iter().all(is_grounded).then_some(share * flow)
             }
         }
+    }
+
+    /// Returns `z = A⁻ᵀc` for an output, followed by 0 for ground.
+    pub(super) fn adjoint(&self, output: usize, cancel: &CancelToken) -> Result<Vec<f64>, Error> {
+        let c = &self.gradient(output)[..self.network().order()];
+        let factorization = &self.base.inverse.factorization;
+        let mut z = factorization.solve_with_bounds(c, Orientation::Transposed, cancel)?.x;
+        z.push(0.0);
+        Ok(z)
     }
 
     /// Returns the coefficients `c` of an output, followed by that of ground.

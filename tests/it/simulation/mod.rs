@@ -10,6 +10,7 @@ mod command;
 mod fairness;
 mod faults;
 mod feeds;
+mod history;
 mod html_report;
 mod inputs;
 mod latencies;

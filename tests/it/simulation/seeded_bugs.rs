@@ -171,6 +171,8 @@ seeded_bugs! {
     checks_only_latest: ChecksOnlyLatest breaks AlarmsAreExact in NETWORK at 1;
     stores_no_alarms: StoresNoAlarms breaks AlarmsAreExact in NETWORKS at 1;
     forgets_alarm_states: ForgetsAlarmStates breaks AlarmsAreExact in NETWORKS at 1;
+    checkpoint_skips_history: CheckpointSkipsHistory breaks HistoryIsExact in NETWORKS at 1;
+    drops_history: DropsHistory breaks HistoryIsExact in NETWORKS at 1;
 }
 
 /// Tries `known_seed` first. If a change to the simulated code has moved the failure, searches for

@@ -12,6 +12,7 @@ pub(crate) mod damage;
 pub(crate) mod docs;
 pub(crate) mod feeds;
 pub(crate) mod file_formats;
+pub(crate) mod history;
 pub(crate) mod inputs;
 pub(crate) mod mcp;
 pub(crate) mod monitoring;

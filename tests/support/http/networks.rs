@@ -56,6 +56,10 @@ impl Session {
         self.send("PUT", path, &body).json()
     }
 
+    pub(crate) fn change_options(&self, body: Value) -> Value {
+        self.send("PATCH", "/options", &body).json()
+    }
+
     /// Asserts the values of all outputs, and returns their states.
     #[track_caller]
     pub(crate) fn assert_outputs(&self, expected: &[f64]) -> Vec<Value> {

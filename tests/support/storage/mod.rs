@@ -27,7 +27,7 @@ pub(crate) fn checkpoint_write(session: SessionId, epoch: u64) -> StorageWrite {
 /// Returns a checkpoint at version 0.
 pub(crate) fn checkpoint_with(session: SessionId, epoch: u64, record: Vec<u8>) -> StorageWrite {
     let version = SystemVersion(0);
-    StorageWrite::Checkpoint { session, epoch, version, record }
+    StorageWrite::Checkpoint { session, epoch, version, record, archive: None }
 }
 
 /// Returns the update that produces version `number`. Its record is the low byte of `number`, three

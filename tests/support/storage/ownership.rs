@@ -184,7 +184,7 @@ fn session() -> SessionId {
 fn checkpoint_at(version: u8) -> StorageWrite {
     let record = vec![version];
     let version = SystemVersion(version.into());
-    StorageWrite::Checkpoint { session: session(), epoch: 0, version, record }
+    StorageWrite::Checkpoint { session: session(), epoch: 0, version, record, archive: None }
 }
 
 /// Returns the records of the updates that have produced `versions`.

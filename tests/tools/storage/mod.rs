@@ -111,6 +111,7 @@ fn deletion_leaves_only_a_small_marker_that_expires() {
             epoch: 0,
             version: SystemVersion(0),
             record,
+            archive: None,
         }])
         .unwrap();
     for _ in 0..2 {

@@ -148,7 +148,7 @@ fn respond(request: RunRequest, limits: &Limits) -> Result<RunResponse, String> 
 
 pub(super) fn matrix_files(scenario: &Scenario) -> impl Iterator<Item = &PathBuf> {
     scenario.sessions.iter().filter_map(|session| match &session.system {
-        SystemPlan::File { path } => Some(path),
+        SystemPlan::File { path } | SystemPlan::History { path, .. } => Some(path),
         _ => None,
     })
 }

@@ -266,6 +266,11 @@ impl Access {
         Self { node: self.node.at_least(version), ..self }
     }
 
+    /// Attributes the updates that name no sender to `sender`.
+    pub(crate) fn with_sender(self, sender: Option<Arc<str>>) -> Self {
+        Self { node: self.node.with_sender(sender), ..self }
+    }
+
     /// Looks names up in the tenant of the query parameter `tenant`, if there is one.
     ///
     /// # Errors

@@ -11,6 +11,7 @@ use serde_json::json;
 use weir_policy::access::Permission;
 use weir_policy::ids::SessionName;
 use weir_protocol::costs::{CostAcknowledgement, CostStreamLine, InputValues};
+use weir_protocol::history::{PastPoint, PointParam};
 use weir_protocol::json::to_reserved_vec;
 use weir_protocol::problem::ProblemKind;
 use weir_protocol::queries::inputs::InputsResponse;
@@ -20,12 +21,13 @@ use weir_session::query::InputSelection;
 use crate::access::{Access, AccessRule};
 use crate::api::costs::{CostParams, InputParams, handle_updates};
 use crate::api::download::{json_head, reserved_response};
+use crate::api::history::{past, past_point};
 use crate::api::system::download_slot;
 use crate::endpoint::Endpoint;
 use crate::error::HttpProblem;
 use crate::openapi::Tag;
 use crate::request::negotiation::negotiate;
-use crate::request::params::{VersionParams, params, parse_session_name, split_names};
+use crate::request::params::{VersionParams, parse_session_name, query, split_names};
 
 #[derive(Deserialize, JsonSchema)]
 struct ListParams {
@@ -34,6 +36,8 @@ struct ListParams {
     names: Option<Vec<String>>,
     /// Return only the inputs whose state is not good.
     state: Option<StateFilter>,
+    /// Read this past version, or the state at this time, from the session's history.
+    at: Option<PointParam>,
     #[serde(flatten)]
     version: VersionParams,
 }
@@ -62,7 +66,7 @@ pub(crate) const GET_INPUTS: Endpoint = Endpoint {
             .json::<InputsResponse>(200, "The inputs")
             .problems(&[UnknownSession, UnknownName, NotAcceptable, SessionEnded])
             .problems(&[SolutionNotReady, Busy, TooManySessions, InsufficientMemory])
-            .problems(&[UpgradeIncomplete])
+            .problems(&[UpgradeIncomplete, NotInHistory])
     },
 };
 
@@ -111,20 +115,24 @@ async fn get_inputs(
 ) -> Result<HttpResponse, HttpProblem> {
     negotiate(&request, &["application/json"])?;
     let name = parse_session_name(&path)?;
-    let ListParams { names, state, version } = params(&request)?;
+    let (at, ListParams { names, state, version, .. }) =
+        query(&request).read(|mut params: ListParams, findings| {
+            Some((past_point(params.at.take(), "at", findings), params))
+        })?;
     let selection = InputSelection {
         names: names.map(|lists| lists.iter().flat_map(|list| split_names(list)).collect()),
         only_doubtful: state == Some(StateFilter::Doubtful),
     };
 
     let access = access.at_least(version.at_least);
-    access.charge_if_unknown(name, pin!(read_inputs(&access, name, selection))).await
+    access.charge_if_unknown(name, pin!(read_inputs(&access, name, selection, at))).await
 }
 
 async fn read_inputs(
     access: &Access,
     name: SessionName,
     selection: InputSelection,
+    at: Option<PastPoint>,
 ) -> Result<HttpResponse, HttpProblem> {
     let session = access.authorize_session(name).await?;
     // The length of the URL limits a list of names. Other responses grow with the system.
@@ -132,8 +140,10 @@ async fn read_inputs(
         Some(_) => None,
         None => Some(download_slot(access).await?),
     };
-    let (system_version, inputs, mut memory) =
-        access.node.reserved_inputs(session, selection).await?;
+    let (system_version, inputs, mut memory) = match at {
+        Some(point) => past::inputs(access, session, point, selection).await?,
+        None => access.node.reserved_inputs(session, selection).await?,
+    };
     access.revalidate().await?;
 
     let document = InputsResponse { session_id: name, system_version, inputs };

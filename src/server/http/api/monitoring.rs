@@ -13,6 +13,8 @@ use crate::error::HttpProblem;
 use crate::openapi::Tag;
 use crate::request::negotiation::negotiate;
 
+pub(super) const PROMETHEUS_TEXT: &str = "text/plain; version=0.0.4; charset=utf-8";
+
 const MONITORING: AccessRule = AccessRule::requires(Permission::Metrics).without_rate_limit();
 
 pub(crate) const GET_METRICS: Endpoint = Endpoint {
@@ -31,7 +33,7 @@ pub(crate) const GET_METRICS: Endpoint = Endpoint {
 async fn metrics(access: Access) -> Result<HttpResponse, HttpProblem> {
     access.authorize()?;
     Ok(HttpResponse::Ok()
-        .content_type("text/plain; version=0.0.4; charset=utf-8")
+        .content_type(PROMETHEUS_TEXT)
         .insert_header(("cache-control", "no-store"))
         .body(access.node.metrics().await?))
 }

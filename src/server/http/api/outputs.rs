@@ -11,6 +11,7 @@ use serde::Deserialize;
 use weir_policy::access::Permission;
 use weir_policy::ids::SessionName;
 use weir_protocol::costs::CostAcknowledgement;
+use weir_protocol::history::{PastPoint, PointParam};
 use weir_protocol::json::to_reserved_vec;
 use weir_protocol::network::outputs::{BYTES_PER_OUTPUT, OutputsRequest, OutputsResponse};
 use weir_protocol::parse::Findings;
@@ -23,6 +24,7 @@ use weir_solver::{Id, OutputSelection};
 
 use crate::access::{Access, AccessRule};
 use crate::api::download::{json_head, reserved_response};
+use crate::api::history::{past, past_point};
 use crate::api::settlement::{NO_SOLUTION, WaitParams, query_solved};
 use crate::api::system::{PutRequest, download_slot};
 use crate::endpoint::Endpoint;
@@ -40,25 +42,29 @@ struct OutputParams {
     /// Return only the outputs that have a limit.
     #[serde(default)]
     limited: bool,
+    /// Read this past version, or the state at this time, from the session's history.
+    at: Option<PointParam>,
     #[serde(flatten)]
     wait: WaitParams,
 }
 
-impl OutputParams {
-    fn validate(self, findings: &mut Findings) -> Option<(OutputSelection, WaitParams)> {
-        let selection = match (self.names, self.limited) {
-            (None, false) => OutputSelection::All,
-            (None, true) => OutputSelection::Limited,
-            (Some(lists), false) => {
-                let names = lists.iter().flat_map(|list| split_names(list));
-                OutputSelection::Listed(names.map(Id::Name).collect())
-            }
-            (Some(_), true) => {
-                findings.reject("/limited", "0 together with `names`", "1");
-                return None;
-            }
-        };
-        Some((selection, self.wait))
+/// Combines the query parameters `names` and `limited`.
+pub(super) fn output_selection(
+    names: Option<Vec<String>>,
+    limited: bool,
+    findings: &mut Findings,
+) -> Option<OutputSelection> {
+    match (names, limited) {
+        (None, false) => Some(OutputSelection::All),
+        (None, true) => Some(OutputSelection::Limited),
+        (Some(lists), false) => {
+            let names = lists.iter().flat_map(|list| split_names(list));
+            Some(OutputSelection::Listed(names.map(Id::Name).collect()))
+        }
+        (Some(_), true) => {
+            findings.reject("/limited", "0 together with `names`", "1");
+            None
+        }
     }
 }
 
@@ -80,7 +86,7 @@ pub(crate) const GET_OUTPUTS: Endpoint = Endpoint {
             .query::<OutputParams>()
             .json::<OutputsResponse>(200, "The outputs")
             .problems(&[InvalidQuery, UnknownSession, UnknownName, NotAcceptable])
-            .problems(&[Busy, TooManySessions, InsufficientMemory])
+            .problems(&[Busy, TooManySessions, InsufficientMemory, NotInHistory])
             .problems(NO_SOLUTION)
     },
 };
@@ -116,14 +122,22 @@ async fn get_outputs(
 ) -> Result<HttpResponse, HttpProblem> {
     negotiate(&request, &["application/json"])?;
     let name = parse_session_name(&path)?;
-    let (selection, wait) = query(&request).read(OutputParams::validate)?;
-    access.charge_if_unknown(name, pin!(read_outputs(&access, name, selection, wait))).await
+    let (selection, at, wait) =
+        query(&request).read(|OutputParams { names, limited, at, wait }, findings| {
+            Some((
+                output_selection(names, limited, findings)?,
+                past_point(at, "at", findings),
+                wait,
+            ))
+        })?;
+    access.charge_if_unknown(name, pin!(read_outputs(&access, name, selection, at, wait))).await
 }
 
 async fn read_outputs(
     access: &Access,
     name: SessionName,
     selection: OutputSelection,
+    at: Option<PastPoint>,
     wait: WaitParams,
 ) -> Result<HttpResponse, HttpProblem> {
     let session = access.authorize_session(name).await?;
@@ -135,14 +149,22 @@ async fn read_outputs(
             OutputSelection::All | OutputSelection::Limited => Some(download_slot(access).await?),
         };
         let node = access.node.at_least(wait.at_least);
-        let (outputs, memory) = node.reserved_outputs(session, selection.clone(), None).await?;
+        let (outputs, memory) = match at {
+            Some(point) => past::outputs(access, session, point, selection.clone(), &wait).await?,
+            None => node.reserved_outputs(session, selection.clone(), None).await?,
+        };
         Ok((outputs, memory, slot))
     };
     let (
         OutputsResult { system_version, converged, doubtful_inputs, values, .. },
         mut memory,
         slot,
-    ) = query_solved(access, session, &wait, read, |(outputs, ..)| outputs.converged).await?;
+    ) = match at {
+        Some(_) => read().await?,
+        None => {
+            query_solved(access, session, &wait, read, |(outputs, ..)| outputs.converged).await?
+        }
+    };
     access.revalidate().await?;
 
     let encode = move || {

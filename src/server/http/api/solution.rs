@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 use weir_policy::access::Permission;
 use weir_policy::request_memory::{MemoryError, Purpose, UNCHARGED_BYTES};
+use weir_protocol::history::PointParam;
 use weir_protocol::json::{FieldError, FieldErrors, to_reserved_vec, write_f64};
 use weir_protocol::parse::{Findings, Query, describe_string};
 use weir_protocol::problem::{Problem, ProblemKind};
@@ -22,6 +23,7 @@ use weir_solver::{Accuracy, Id};
 
 use crate::access::{Access, AccessRule};
 use crate::api::download::{reserved_response, reserved_stream};
+use crate::api::history::{past, past_point};
 use crate::api::settlement::{
     NO_SOLUTION, WaitParams, check_not_expired, check_solved, wait_for_solution,
 };
@@ -42,12 +44,20 @@ const MAX_INDICES: usize = 10_000;
 /// All parameters. The two lists are parsed separately, but an error can suggest only what is here.
 #[derive(Debug, Deserialize, JsonSchema)]
 struct SolutionParams {
+    at: Option<PointParam>,
     #[serde(flatten)]
     wait: WaitParams,
     #[serde(rename = "indices")]
     _indices: Option<String>,
     #[serde(rename = "labels")]
     _labels: Option<String>,
+}
+
+#[derive(JsonSchema)]
+#[expect(dead_code, reason = "only its schema is used")]
+struct PastParams {
+    /// Read this past version, or the state at this time, from the session's history.
+    at: Option<PointParam>,
 }
 
 pub(crate) const GET_SOLUTION: Endpoint = Endpoint {
@@ -82,6 +92,7 @@ pub(crate) const GET_SOLUTION: Endpoint = Endpoint {
                  With `settled=0`, returns the current iterate instead.",
             )
             .query::<WaitParams>()
+            .query::<PastParams>()
             .parameter(indices)
             .parameter(labels)
             .json::<SolutionResponse>(200, "The solution")
@@ -94,7 +105,7 @@ pub(crate) const GET_SOLUTION: Endpoint = Endpoint {
             )
             .header(200, "weir-system-version", "The version of the system.", version)
             .problems(&[InvalidQuery, UnknownSession, UnknownIndex, UnknownName])
-            .problems(&[NotAcceptable, TooManySessions, InsufficientMemory])
+            .problems(&[NotAcceptable, TooManySessions, InsufficientMemory, NotInHistory, Busy])
             .problems(NO_SOLUTION)
     },
 };
@@ -108,13 +119,19 @@ async fn solution(
     let name = parse_session_name(&path)?;
     let mut query = query(&request);
     let lists = query.split_off(&["indices", "labels"]);
-    let (wait, ids) = query
-        .read(|params: SolutionParams, findings| Some((params.wait, parse_ids(lists, findings))))?;
+    let (wait, at, ids) = query.read(|SolutionParams { at, wait, .. }, findings| {
+        Some((wait, past_point(at, "at", findings), parse_ids(lists, findings)))
+    })?;
 
     let unknowns = Unknowns { ids, with_labels: format == "application/json" };
     let read = async {
         let session = access.authorize_session(name).await?;
-        Ok(wait_for_solution(&access, session, &wait, &unknowns).await?)
+        Ok(match at {
+            Some(point) => {
+                Box::pin(past::solution(&access, session, point, unknowns.clone())).await?
+            }
+            None => wait_for_solution(&access, session, &wait, &unknowns).await?,
+        })
     };
     let (result, is_settled) = access.charge_if_unknown(name, pin!(read)).await?;
     access.revalidate().await?;

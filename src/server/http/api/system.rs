@@ -11,6 +11,7 @@ use serde_json::json;
 use weir_policy::access::Permission;
 use weir_policy::ids::{SessionName, UpdateSource};
 use weir_protocol::costs::{CostAcknowledgement, CostOutcome, Receipt, write_acknowledgement};
+use weir_protocol::history::PointParam;
 use weir_protocol::problem::warning::Warning;
 use weir_protocol::problem::{Problem, ProblemKind};
 use weir_protocol::queries::system::{ReplacementBody, ReplacementRequest, SystemResponse};
@@ -23,6 +24,7 @@ use crate::api::costs::{
     apply_with_retry, await_settled_version, count_outcomes, json_response, session_outcome,
 };
 use crate::api::download::{Download, NPZ, reserved_response};
+use crate::api::history::{past, past_point};
 use crate::api::solve_stream::describe_files;
 use crate::endpoint::Endpoint;
 use crate::error::HttpProblem;
@@ -30,7 +32,7 @@ use crate::openapi::Tag;
 use crate::request::fair_semaphore::FairPermit;
 use crate::request::negotiation::negotiate;
 use crate::request::params::{
-    DEFAULT_WAIT, VersionParams, WriteOptions, WriteParams, params, parse_session_name, query,
+    DEFAULT_WAIT, VersionParams, WriteOptions, WriteParams, parse_session_name, query,
 };
 
 /// Maximum number of systems that a node sends to clients at a time. Each is a full copy.
@@ -41,6 +43,8 @@ const BACKPRESSURE_TIMEOUT: Duration = Duration::from_secs(2);
 
 #[derive(Deserialize, JsonSchema)]
 struct SystemParams {
+    /// Read this past version, or the state at this time, from the session's history.
+    at: Option<PointParam>,
     #[serde(flatten)]
     version: VersionParams,
 }
@@ -70,7 +74,7 @@ pub(crate) const GET_SYSTEM: Endpoint = Endpoint {
             .content(200, NPZ, archive)
             .header(200, "weir-system-version", "The version of the system.", version)
             .problems(&[UnknownSession, NotAcceptable, SessionEnded, SolutionNotReady, Busy])
-            .problems(&[TooManySessions, InsufficientMemory])
+            .problems(&[TooManySessions, InsufficientMemory, NotInHistory])
     },
 };
 
@@ -114,12 +118,19 @@ async fn get_system(
     let format = negotiate(&request, &["application/json", NPZ])?;
     let session = parse_session_name(&path)?;
     let hint = format!("for an archive, send `Accept: {NPZ}`");
-    let SystemParams { version } = params(&request).map_err(|problem| problem.with_hint(hint))?;
+    let (at, version) = query(&request)
+        .read(|SystemParams { at, version }, findings| {
+            Some((past_point(at, "at", findings), version))
+        })
+        .map_err(|problem| problem.with_hint(hint))?;
 
     let access = access.at_least(version.at_least);
     let session = access.authorize_session(session).await?;
     let slot = download_slot(&access).await?;
-    let (snapshot, mut memory) = access.node.reserved_system(session).await?;
+    let (snapshot, mut memory) = match at {
+        Some(point) => past::system(&access, session, point).await?,
+        None => access.node.reserved_system(session).await?,
+    };
     access.revalidate().await?;
 
     let mut response = HttpResponse::Ok();
@@ -185,13 +196,13 @@ impl PutRequest {
     ) -> Result<Self, HttpProblem> {
         negotiate(request, &["application/json"])?;
         let session = parse_session_name(path)?;
-        let WriteOptions { source, at_least, wait } = query(request)
+        let WriteOptions { source, sender, at_least, wait } = query(request)
             .read(|params: WriteParams, findings| Some(params.validate(request, findings)))?;
         access.authorize()?;
         if wait.is_some() {
             access.node.require(Permission::Read)?;
         }
-        Ok(Self { access: access.at_least(at_least), session, source, wait })
+        Ok(Self { access: access.at_least(at_least).with_sender(sender), session, source, wait })
     }
 
     /// Applies `update` under the request's idempotency key. `memory`, its reservation, is held

@@ -82,7 +82,7 @@ impl Drop for Observed {
 
 /// Maps a method to one of a fixed set of names, because it becomes a metric's label.
 fn method_name(method: &Method) -> &'static str {
-    let known = ["POST", "GET", "PUT", "DELETE", "HEAD", "OPTIONS"];
+    let known = ["POST", "GET", "PUT", "PATCH", "DELETE", "HEAD", "OPTIONS"];
     known.into_iter().find(|name| *name == method.as_str()).unwrap_or("_OTHER")
 }
 

@@ -6,12 +6,11 @@ use actix_web::http::Method;
 use schemars::JsonSchema;
 use serde_json::{Value, json};
 use weir_policy::access::Permission;
-use weir_protocol::costs::MAX_NAME_BYTES;
+use weir_protocol::costs::{IDEMPOTENCY_KEY, MAX_NAME_BYTES};
 use weir_protocol::json::schema::Components;
 use weir_protocol::problem::{Problem, ProblemKind};
 
 use crate::access::AccessRule;
-use crate::request::params::IDEMPOTENCY_KEY;
 
 /// An OpenAPI tag, which groups operations in the API reference.
 #[derive(Debug, Clone, Copy)]

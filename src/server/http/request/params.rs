@@ -1,19 +1,18 @@
 //! The path and query parameters that several endpoints share.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use actix_web::HttpRequest;
 use schemars::JsonSchema;
 use serde::Deserialize;
 use weir_policy::ids::{SessionName, SystemVersion, UpdateKey, UpdateSource};
-use weir_protocol::costs::{MAX_NAME_BYTES, idempotency_key};
+use weir_protocol::costs::{IDEMPOTENCY_KEY, MAX_NAME_BYTES, idempotency_key};
 use weir_protocol::parse::{Findings, Query, Request};
 use weir_protocol::problem::{Problem, ProblemKind};
 
 use crate::error::HttpProblem;
 use crate::transport::connection::Connection;
-
-pub(crate) const IDEMPOTENCY_KEY: &str = "Idempotency-Key";
 
 /// Timeout for a request that waits for a solution and does not set `wait_ms`.
 pub const DEFAULT_WAIT: Duration = Duration::from_secs(10);
@@ -89,12 +88,15 @@ pub(crate) struct WriteParams {
 #[derive(Debug, Clone, Default)]
 pub struct WriteOptions {
     pub source: Option<UpdateSource>,
+    /// The parameter `source_node`, with or without a key.
+    pub sender: Option<Arc<str>>,
     pub at_least: Option<SystemVersion>,
     pub wait: Option<Duration>,
 }
 
 impl WriteParams {
     pub(crate) fn validate(self, request: &HttpRequest, findings: &mut Findings) -> WriteOptions {
+        let sender = self.source_node.as_deref().map(Arc::from);
         let mut source = idempotency_key(self.source_node, self.sequence, self.update_id, findings);
         // The header is the `update_id` of a sender of the same name.
         for header in request.headers().get_all(IDEMPOTENCY_KEY) {
@@ -110,7 +112,12 @@ impl WriteParams {
             let key = UpdateKey::Id(id.into());
             source = Some(UpdateSource { node: IDEMPOTENCY_KEY.to_owned(), key, sent_at: None });
         }
-        WriteOptions { source, at_least: self.at_least, wait: self.wait_ms.map(Duration::from) }
+        WriteOptions {
+            source,
+            sender,
+            at_least: self.at_least,
+            wait: self.wait_ms.map(Duration::from),
+        }
     }
 }
 

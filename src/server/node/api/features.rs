@@ -8,6 +8,7 @@ use weir_policy::ids::SessionId;
 use weir_protocol::stream::options::StreamOptions;
 use weir_runtime::seeded_bug::SeededBug;
 use weir_session::error::NodeError;
+use weir_session::history::HistoryError;
 use weir_session::solve::{SourcedUpdate, UpdateContent};
 use weir_solver::{Network, Solver};
 use weir_swarm::message::SessionRequest;
@@ -23,6 +24,9 @@ impl Node {
         solver: &Solver,
         stream: &StreamOptions,
     ) -> Result<(), NodeError> {
+        if stream.has_history() && self.inner.store.is_none() {
+            return Err(HistoryError::NoStore.into());
+        }
         match stream.feature().or(solver.network().map(feature_of_network)) {
             Some(feature) => self.use_feature(feature).await,
             None => Ok(()),
@@ -110,6 +114,9 @@ fn feature_of_update(update: &SourcedUpdate) -> Option<Feature> {
         UpdateContent::Edits(edits) => edits.network_edits().map(|_| Feature::Networks),
         UpdateContent::Report(report) if !report.inputs.is_empty() => Some(Feature::Inputs),
         UpdateContent::Report(report) => (!report.labels.is_empty()).then_some(Feature::Networks),
+        UpdateContent::Replacement(replacement) if !replacement.rounding.is_empty() => {
+            Some(Feature::History)
+        }
         UpdateContent::Replacement(replacement) => {
             replacement.network.as_deref().map(feature_of_network)
         }

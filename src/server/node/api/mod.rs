@@ -9,6 +9,7 @@ pub(crate) mod creation;
 pub(crate) mod damage;
 pub(crate) mod features;
 mod forwarder;
+mod history;
 pub(crate) mod link_holders;
 pub(crate) mod lookup;
 pub(crate) mod monitoring;

@@ -55,8 +55,7 @@ impl Node {
         let estimate = copy_bytes(&self.status(session).await?);
         let mut memory = self.reserve(Purpose::Response, estimate)?;
         let copy = self.query(session, GetSystem).await?;
-        let network_bytes = copy.network.as_ref().map_or(0, Network::memory_bytes);
-        memory.resize(checkpoint_bytes(copy.b.len(), copy.matrix.nnz()) + network_bytes)?;
+        memory.resize(copy.memory_bytes())?;
         Ok((copy, memory))
     }
 

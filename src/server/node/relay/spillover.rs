@@ -104,6 +104,7 @@ impl Node {
                 epochs,
                 checkpoint,
                 alarms,
+                history: None,
             }
             .to_bytes()
         };

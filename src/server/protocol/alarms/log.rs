@@ -7,13 +7,17 @@ use weir_solver::LimitState;
 
 use super::{Alarm, AlarmKind, Cause};
 
-/// Number of alarms that a session retains.
-pub const MAX_ALARMS: usize = 10_000;
+/// Number of alarms that any session retains.
+pub const MIN_RETAINED_ALARMS: usize = 10_000;
+
+/// Number of further alarms for each output of the largest event so far: two such events with their ends.
+/// One outage in a large network must not push all earlier alarms out.
+const ALARMS_PER_STATE: usize = 4;
 
 /// Memory for the state of one output, apart from its name. A session has it in its log and its solve.
 const STATE_BYTES: usize = 2 * 64;
 
-#[derive(Debug, Clone, Default, PartialEq)]
+#[derive(Debug, Clone, Default)]
 pub struct AlarmLog {
     /// Their IDs are consecutive.
     recent: VecDeque<Arc<Alarm>>,
@@ -22,7 +26,17 @@ pub struct AlarmLog {
     is_unsolved: bool,
     /// The update of the latest version, until that has been checked. The next owner checks it instead.
     pub unchecked: Option<Cause>,
+    /// The number of alarms at which the oldest is dropped. It is stored only as the length of a full log.
+    capacity: usize,
     bytes: u64,
+}
+
+impl PartialEq for AlarmLog {
+    fn eq(&self, other: &Self) -> bool {
+        let Self { recent, states, is_unsolved, unchecked, capacity: _, bytes } = self;
+        (recent, states, is_unsolved, unchecked, bytes)
+            == (&other.recent, &other.states, &other.is_unsolved, &other.unchecked, &other.bytes)
+    }
 }
 
 /// What one record of updates adds to an [`AlarmLog`].
@@ -41,7 +55,8 @@ impl AlarmLog {
     ) -> Self {
         let alarm_bytes: u64 = recent.iter().map(|alarm| alarm.memory_bytes()).sum();
         let bytes = alarm_bytes + states.keys().map(|name| state_bytes(name)).sum::<u64>();
-        Self { recent, states, is_unsolved, unchecked: None, bytes }
+        let capacity = recent.len().max(capacity_for(states.len()));
+        Self { recent, states, is_unsolved, unchecked: None, capacity, bytes }
     }
 
     /// Returns the retained alarms, oldest first.
@@ -62,6 +77,32 @@ impl AlarmLog {
     /// Returns whether the alarms have last reported that the system has no solution.
     pub fn is_unsolved(&self) -> bool {
         self.is_unsolved
+    }
+
+    /// Returns the alarm behind each current state, and behind a missing solution. One that is no longer
+    /// retained is replaced by an alarm with the `fallback` cause. O(alarms · log states).
+    pub fn active(&self, fallback: &Cause) -> Vec<Arc<Alarm>> {
+        let mut missing = self.states.clone();
+        let mut active = vec![];
+        for alarm in self.recent.iter().rev() {
+            if alarm.new_state().is_some_and(|(output, _)| missing.remove(output).is_some()) {
+                active.push(Arc::clone(alarm));
+            }
+        }
+        for (output, state) in missing {
+            let alarm = Alarm::new(AlarmKind::State, fallback.clone());
+            active.push(Arc::new(Alarm { output: Some(output), state: Some(state), ..alarm }));
+        }
+
+        if self.is_unsolved {
+            let latest =
+                self.recent.iter().rfind(|alarm| alarm.kind == AlarmKind::NoSolution).cloned();
+            active.push(
+                latest
+                    .unwrap_or_else(|| Alarm::new(AlarmKind::NoSolution, fallback.clone()).into()),
+            );
+        }
+        active
     }
 
     /// Returns the ID of the latest alarm, or 0.
@@ -109,7 +150,8 @@ impl AlarmLog {
             self.set_state(output, state);
         }
 
-        if self.recent.len() >= MAX_ALARMS
+        self.capacity = self.capacity.max(capacity_for(self.states.len()));
+        if self.recent.len() >= self.capacity
             && let Some(oldest) = self.recent.pop_front()
         {
             self.bytes -= oldest.memory_bytes();
@@ -128,14 +170,17 @@ impl AlarmLog {
         }
     }
 
-    /// Returns whether the IDs are consecutive and exact in JSON, and there are not too many.
+    /// Returns whether the IDs are consecutive, and exact in JSON.
     pub fn is_valid(&self) -> bool {
         const MAX_ID: u64 = 1 << 52;
         let Some(first) = self.recent.front().map(|alarm| alarm.id) else { return true };
         (1..MAX_ID).contains(&first)
-            && self.recent.len() <= MAX_ALARMS
             && self.recent.iter().zip(first..).all(|(alarm, id)| alarm.id == id)
     }
+}
+
+fn capacity_for(states: usize) -> usize {
+    MIN_RETAINED_ALARMS + ALARMS_PER_STATE * states
 }
 
 fn state_bytes(output: &str) -> u64 {
@@ -162,12 +207,12 @@ mod tests {
     fn full_log_drops_its_oldest_alarms_but_not_their_states() {
         let mut log = AlarmLog::default();
         log.append(alarm("first", LimitState::Violated));
-        for _ in 0..MAX_ALARMS / 2 + 1 {
+        for _ in 0..capacity_for(2) / 2 + 1 {
             log.append(alarm("flapping", LimitState::Violated));
             log.append(alarm("flapping", LimitState::Within));
         }
 
-        assert_eq!((log.dropped(), log.last_id()), (3, MAX_ALARMS as u64 + 3));
+        assert_eq!((log.dropped(), log.last_id()), (3, capacity_for(2) as u64 + 3));
         assert_eq!(*log.states(), [("first".to_owned(), LimitState::Violated)].into());
         let next_id = |after| log.after(after).next().map(|alarm| alarm.id);
         assert_eq!(
@@ -177,5 +222,20 @@ mod tests {
 
         // This includes the size, which the one has maintained and the other has computed.
         assert_eq!(log, AlarmLog::from_parts(log.recent().clone(), log.states().clone(), false));
+    }
+
+    #[test]
+    fn event_with_more_outputs_than_the_minimum_leaves_the_earlier_alarms() {
+        let mut log = AlarmLog::default();
+        log.append(alarm("first", LimitState::Violated));
+        for state in [LimitState::Violated, LimitState::Within] {
+            for output in 0..2 * MIN_RETAINED_ALARMS {
+                log.append(alarm(&output.to_string(), state));
+            }
+        }
+
+        assert_eq!(log.dropped(), 0);
+        let cause = Cause { version: SystemVersion(9), time: Timestamp::default(), source: None };
+        assert_eq!(log.active(&cause), [Arc::clone(&log.recent()[0])]);
     }
 }

@@ -5,12 +5,12 @@ mod rules;
 
 use std::sync::Arc;
 
-pub use log::{AlarmLog, LoggedAlarms, MAX_ALARMS};
+pub use log::{AlarmLog, LoggedAlarms, MIN_RETAINED_ALARMS};
 pub use rules::{AlarmRules, CheckedVersions, MAX_ALARM_DELAY};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use weir_policy::ids::{FrameSequence, SessionName, SystemVersion};
-use weir_solver::advanced::LimitChange;
+use weir_solver::advanced::{Decimal, LimitChange};
 use weir_solver::{BoundKind, LimitState, OutputValue};
 
 use crate::json::is_default;
@@ -43,7 +43,7 @@ pub struct Alarm {
     pub system_version: SystemVersion,
     /// When the server applied the update that produced this version.
     pub time: Timestamp,
-    /// The `source_node` of that update, if it had an idempotency key, or the agent of a report.
+    /// The `source_node` of that update, or the agent of a report.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub source: Option<String>,
     /// The name of the edge or output. Present for the kinds `state` and `limit`.
@@ -143,6 +143,30 @@ impl Alarm {
         }
     }
 
+    /// Says what has happened, such as `L2 is violated at 100 (limits −80 to 80)`.
+    pub fn describe(&self) -> String {
+        let output = self.output.as_deref().unwrap_or_default();
+        let limits = describe_limits(self.min, self.max);
+        match (self.kind, self.state, self.value) {
+            (AlarmKind::State, Some(state), Some(value)) => {
+                format!("{output} is {} at {} ({limits})", state.as_str(), Decimal(value))
+            }
+            (AlarmKind::State, state, _) => {
+                format!("{output} is {}", state.map_or("unknown", LimitState::as_str))
+            }
+            (AlarmKind::Limit, ..) => {
+                format!(
+                    "{output} has {limits} instead of {}",
+                    describe_limits(self.previous_min, self.previous_max)
+                )
+            }
+            (AlarmKind::NoSolution, ..) => {
+                format!("no solution: {}", self.detail.as_deref().unwrap_or("see the status"))
+            }
+            (AlarmKind::Solved, ..) => "there is a solution again".to_owned(),
+        }
+    }
+
     /// Returns the name and the new state of the output, if the alarm reports a change of state.
     pub fn new_state(&self) -> Option<(&str, LimitState)> {
         self.output.as_deref().zip(self.state)
@@ -170,6 +194,15 @@ impl Alarm {
         const OVERHEAD_BYTES: usize = 64;
         let texts = [&self.source, &self.output, &self.detail].into_iter().flatten();
         (size_of::<Self>() + OVERHEAD_BYTES + texts.map(String::len).sum::<usize>()) as u64
+    }
+}
+
+fn describe_limits(min: Option<f64>, max: Option<f64>) -> String {
+    match (min.map(Decimal), max.map(Decimal)) {
+        (Some(min), Some(max)) => format!("limits {min} to {max}"),
+        (Some(min), None) => format!("minimum {min}"),
+        (None, Some(max)) => format!("maximum {max}"),
+        (None, None) => "no limits".to_owned(),
     }
 }
 

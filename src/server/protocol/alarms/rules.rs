@@ -18,7 +18,7 @@ pub enum CheckedVersions {
     Latest,
 }
 
-#[derive(Debug, Clone, Copy, Default, PartialEq)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Serialize, Deserialize)]
 pub struct AlarmRules {
     pub versions: CheckedVersions,
     /// A violated output remains so until it is this far inside its limits, in its own units.

@@ -46,6 +46,7 @@ pub fn read_input_values(text: &[u8], session: SessionName, time: Option<i64>) -
         delta,
         report: None,
         source: None,
+        sender: None,
         propagation: Propagation::ToOwner,
         receipt,
     })

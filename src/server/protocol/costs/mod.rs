@@ -10,6 +10,7 @@ mod lines;
 mod npz;
 mod receipt;
 mod report;
+pub(crate) mod request;
 mod response;
 mod update;
 
@@ -23,6 +24,7 @@ pub use response::{
     CostStreamLine, OutcomeCounts, write_acknowledgement, write_acknowledgements, write_stream_end,
 };
 use schemars::JsonSchema;
+pub(crate) use update::parse_timestamp_micros;
 pub use update::{
     CostUpdate, Propagation, Target, Time, UpdateBody, check_input_time, idempotency_key,
 };
@@ -38,6 +40,8 @@ use crate::problem::{Problem, ProblemKind};
 pub const MAX_LINE_BYTES: usize = 1 << 20;
 /// Maximum number of updates to `A` or `b` that a client may send as one JSON array.
 pub const MAX_UPDATES: usize = 1 << 16;
+/// The header that gives an update an idempotency key. It is also the sender in that key.
+pub const IDEMPOTENCY_KEY: &str = "Idempotency-Key";
 /// Maximum number of invalid updates in an array. Beyond it, the whole array is rejected.
 pub const MAX_INVALID_UPDATES: usize = 1 << 10;
 /// Maximum number of updates in an array for which warnings are reported.

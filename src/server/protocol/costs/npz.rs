@@ -71,6 +71,7 @@ impl CostUpdate {
             delta,
             report: None,
             source,
+            sender: None,
             propagation: Propagation::ToOwner,
             receipt,
         })

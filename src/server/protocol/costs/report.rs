@@ -97,6 +97,7 @@ impl ReportBody {
             delta: Update::default(),
             report,
             source: None,
+            sender: None,
             propagation: Propagation::ToOwner,
             receipt,
         })

@@ -2,6 +2,7 @@
 //! when the update is applied.
 
 use std::ops::Range;
+use std::sync::Arc;
 
 use schemars::JsonSchema;
 use serde::Deserialize;
@@ -37,7 +38,7 @@ pub(crate) struct UpdateHeader {
     /// orders the values that the sender sets, and lets the server reject
     /// a duplicate that arrives after the ID has been forgotten.
     pub timestamp: Option<Time>,
-    /// The sender's name. Together with `sequence` or `update_id` it forms an idempotency key, so
+    /// The sender's name, for alarms and the history. Together with `sequence` or `update_id` it forms an idempotency key, so
     /// that a retried update is applied only once.
     #[schemars(length(min = 1, max = MAX_NAME_BYTES))]
     pub source_node: Option<String>,
@@ -73,6 +74,8 @@ pub struct CostUpdate {
     /// The sender and idempotency key. `None` for an unkeyed update, which is applied each time it
     /// is sent.
     pub source: Option<UpdateSource>,
+    /// The name of the sender, if the update has one without an idempotency key.
+    pub sender: Option<Arc<str>>,
     pub propagation: Propagation,
     pub receipt: Receipt,
 }
@@ -130,6 +133,8 @@ impl UpdateBody {
             check_input_time(sent_at, findings);
             delta.input_edits_mut().time = sent_at;
         }
+        let has_key = header.sequence.is_some() || header.update_id.is_some();
+        let sender = header.source_node.as_deref().filter(|_| !has_key).map(Arc::from);
         let source = header.into_source(sent_at, findings);
         let target = target?;
 
@@ -144,7 +149,7 @@ impl UpdateBody {
             Target::Session(session) => receipt.session = url_session.is_none().then_some(*session),
             Target::Feed(feed) => receipt.feed = Some(feed.clone()),
         }
-        Some(CostUpdate { target, delta, report: None, source, propagation, receipt })
+        Some(CostUpdate { target, delta, report: None, source, sender, propagation, receipt })
     }
 }
 
@@ -248,7 +253,7 @@ pub(super) fn target_session(
 
 /// Parses an RFC 3339 timestamp into microseconds since the Unix epoch. Assumes UTC if there is no
 /// offset, and returns `None` for other formats.
-pub(super) fn parse_timestamp_micros(text: &str) -> Option<i64> {
+pub(crate) fn parse_timestamp_micros(text: &str) -> Option<i64> {
     let with_zone = text.parse::<jiff::Timestamp>();
     let time = with_zone.or_else(|_| {
         let local: jiff::civil::DateTime = text.parse()?;

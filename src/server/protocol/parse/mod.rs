@@ -105,7 +105,15 @@ impl<'a> Json<'a> {
     }
 
     /// Passes the name and the text of each top-level field to `visit`, up to the first syntax error.
-    pub(crate) fn for_each_field(self, mut visit: impl FnMut(&str, &'a [u8])) {
+    pub(crate) fn for_each_field(self, visit: impl FnMut(&str, &'a [u8])) {
+        let _ = self.split_fields(visit);
+    }
+
+    /// Works like [`for_each_field`](Self::for_each_field).
+    ///
+    /// # Errors
+    /// Fails if the text is not a well-formed object.
+    pub(crate) fn split_fields(self, mut visit: impl FnMut(&str, &'a [u8])) -> Result<(), Problem> {
         let mut tokens = Jiter::new(self.text);
         let mut scan = || {
             let mut next = tokens.next_object()?.map(str::to_owned);
@@ -113,9 +121,9 @@ impl<'a> Json<'a> {
                 visit(&name, take_text(&mut tokens)?);
                 next = tokens.next_key()?.map(str::to_owned);
             }
-            JiterResult::Ok(())
+            tokens.finish()
         };
-        let _ = scan();
+        scan().map_err(|error| syntax_problem(self, &error))
     }
 
     pub fn is_array(self) -> bool {

@@ -142,6 +142,10 @@ problem_kinds! {
         "The version in `at_least` is later than the session's version on this server. The \
          request had no effect. Check that the version belongs to this session, and retry after \
          the `Retry-After` interval.";
+    NotInHistory, "not-in-history", 409, Rejected, "Not in the history":
+        "The session does not retain the requested time or version, or has no history at all. \
+         `detail` says where its history starts. Set the option `history`, or raise it and \
+         `history_bytes`, with `PATCH /api/v1/sessions/{id}/options`.";
     ReportedCosts, "reported-costs", 409, Rejected, "Entry controlled by agents":
         "An entry of `b` that agents report can be changed only by their reports. The update was \
          not applied. Send a `cost_report` instead, or have the agents listed in `errors` withdraw \

@@ -6,6 +6,7 @@ use std::time::Duration;
 use schemars::JsonSchema;
 use serde::Deserialize;
 use weir_policy::cost_merge::CostAggregation;
+use weir_policy::history::{DEFAULT_HISTORY_BYTES, MAX_HISTORY_BYTES, MIN_HISTORY_BYTES};
 use weir_policy::ids::{FeedName, FeedPosition, SessionName};
 use weir_policy::publish_interval::UpdateEvery;
 use weir_policy::reports::membership::MAX_AGENTS;
@@ -15,6 +16,8 @@ use weir_solver::{MethodName, PreconditionerName, Sweep};
 use crate::agents::TimeToLive;
 use crate::alarms::{CheckedVersions, MAX_ALARM_DELAY};
 use crate::feeds::{FeedCursor, MAX_FEEDS_PER_SESSION};
+use crate::history::HistoryPeriod;
+use crate::live_options::{LiveOptions, OptionChanges};
 use crate::parse::{Findings, Json, Query};
 use crate::problem::warning::Warning;
 use crate::problem::{Problem, ProblemKind};
@@ -121,6 +124,12 @@ pub struct Options {
     /// How long the new state of an output must last before it becomes an alarm, in milliseconds.
     #[schemars(range(max = MAX_ALARM_DELAY.as_millis() as u64), extend("default" = 0))]
     pub alarm_delay_ms: Option<u64>,
+    /// How long the session retains its log, for reads of past states. Implies `live`, and needs a store.
+    pub history: Option<HistoryPeriod>,
+    /// The limit on the size of the history. The whole of it counts toward the limits on stored bytes.
+    #[schemars(range(min = MIN_HISTORY_BYTES, max = MAX_HISTORY_BYTES))]
+    #[schemars(extend("default" = DEFAULT_HISTORY_BYTES))]
+    pub history_bytes: Option<u64>,
     /// Whether the session stays open after it is solved, and accepts updates.
     #[schemars(extend("default" = defaults().stream.live))]
     pub live: Option<bool>,
@@ -212,12 +221,16 @@ impl Options {
         set(&mut stream.feeds, self.feeds.map(initial_cursors));
 
         set(&mut stream.cost_aggregation, self.cost_aggregation.map(Some));
-        let agent_time_to_live = self.agent_time_to_live_ms.map(Duration::from);
-        set(&mut stream.agent_time_to_live, agent_time_to_live.map(Some));
         set(&mut stream.min_reporters, self.min_reporters.map(|count| Some(count as u16)));
-        set(&mut stream.alarms.versions, self.alarm_versions);
-        set(&mut stream.alarms.dead_band, self.alarm_dead_band);
-        set(&mut stream.alarms.delay, self.alarm_delay_ms.map(Duration::from_millis));
+        let changes = OptionChanges {
+            alarm_versions: self.alarm_versions,
+            alarm_dead_band: self.alarm_dead_band,
+            alarm_delay: self.alarm_delay_ms.map(Duration::from_millis),
+            history: self.history.and_then(|period| period.validate(pointer, findings)),
+            history_bytes: self.history_bytes,
+            agent_time_to_live: self.agent_time_to_live_ms.map(Duration::from),
+        };
+        LiveOptions::of(stream).with(changes).write_to(stream);
         set(&mut stream.swarm_enabled, self.swarm_enabled);
         set(&mut stream.swarm_agreement, self.swarm_agreement.map(Some));
         set(&mut stream.verification_enabled, self.verification_enabled);
@@ -236,7 +249,7 @@ impl Options {
         }
 
         let needs_live = stream.persistent || stream.swarm_enabled || !stream.feeds.is_empty();
-        stream.live |= needs_live || self.live == Some(true);
+        stream.live |= needs_live || stream.has_history() || self.live == Some(true);
     }
 }
 

@@ -11,6 +11,7 @@ use super::{
     AgentStatus, ListPosition, MembershipStatus, SessionNode, SessionTakeover, VerificationStatus,
 };
 use crate::feeds::FeedCursor;
+use crate::history::HistoryStatus;
 use crate::json::is_default;
 use crate::problem::warning::Warning;
 use crate::stream::frame::{EndReason, StreamError};
@@ -88,6 +89,9 @@ pub struct SessionStatus {
     /// persisted.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub durability: Option<SessionDurability>,
+    /// Absent if the session has no history.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub history: Option<HistoryStatus>,
     pub sequence: FrameSequence,
     pub opened_at: Timestamp,
     /// Time at which a client last updated, read or subscribed to the session. Status requests do
@@ -123,6 +127,12 @@ pub struct SessionStatus {
     pub verification_state: VerificationStatus,
     pub tolerance: f64,
     pub flops: u64,
+    /// Time that workers have spent on the session since it was opened or last restored.
+    #[serde(default)]
+    pub solver_time_ms: f64,
+    /// The share of one core that it has taken in about the last minute.
+    #[serde(default)]
+    pub solver_load: f64,
     pub subscribers: usize,
     pub memory_usage_mb: f64,
     /// The warnings about the request that has created the session, such as the ignored columns of

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use weir_policy::cost_merge::CostAggregation;
 use weir_policy::formats::Feature;
+use weir_policy::history::Retention;
 use weir_policy::ids::SessionName;
 use weir_policy::publish_interval::UpdateEvery;
 use weir_policy::reports::VotingRules;
@@ -56,6 +57,8 @@ pub struct StreamOptions {
     /// The quorum of the inputs that have none of their own.
     pub min_reporters: Option<u16>,
     pub alarms: AlarmRules,
+    /// `None` if the session has never had a history.
+    pub history: Option<Retention>,
     /// Whether validators certify the session's solutions. Implies `live`.
     pub swarm_enabled: bool,
     /// Fraction of validators that must confirm a solution for it to be signaled as converged, in
@@ -88,6 +91,7 @@ impl Default for StreamOptions {
             agent_time_to_live: None,
             min_reporters: None,
             alarms: AlarmRules::default(),
+            history: None,
             swarm_enabled: false,
             swarm_agreement: None,
             verification_enabled: true,
@@ -112,7 +116,14 @@ impl StreamOptions {
     /// Returns the newest feature that these options need, if any.
     pub fn feature(&self) -> Option<Feature> {
         let of_alarms = (self.alarms != AlarmRules::default()).then_some(Feature::Alarms);
-        of_alarms.or(self.min_reporters.map(|_| Feature::Inputs))
+        self.history
+            .map(|_| Feature::History)
+            .or(of_alarms)
+            .or(self.min_reporters.map(|_| Feature::Inputs))
+    }
+
+    pub fn has_history(&self) -> bool {
+        self.history.is_some_and(Retention::is_on)
     }
 
     /// Returns the part of `x` that the subscriber that sent these options receives.

@@ -12,6 +12,7 @@ use std::time::Duration;
 pub use alarms::{AlarmWait, AlarmsQuery, Since, StateChanges, StateChangesQuery};
 pub use inputs::{InputSelection, InputsQuery, InputsResult};
 use serde::{Deserialize, Serialize};
+pub(crate) use solution::relative_residual;
 pub use solution::{ReadResult, ReadSolution, SolutionState, Unknowns};
 use weir_layout::picture::Picture;
 use weir_policy::formats::Feature;
@@ -19,6 +20,7 @@ use weir_policy::ids::{SystemVersion, UpdateSource};
 use weir_policy::verification::Verdict;
 use weir_protocol::alarms::AlarmList;
 use weir_protocol::json::is_default;
+use weir_protocol::live_options::{LiveOptions, OptionChanges};
 use weir_protocol::queries::entries::EntriesOptions;
 use weir_protocol::queries::system::SystemSnapshot;
 use weir_protocol::status::{AgentStatus, SessionStatus};
@@ -112,6 +114,11 @@ queries! {
     /// The changes of state between two reads of a watch. They are returned at once, and need not be
     /// durable, because frames do not wait for the store either.
     "changes" StateChanges(StateChangesQuery) -> StateChanges;
+    /// The options that can be changed. They are returned at once.
+    "options" Options(GetOptions) -> LiveOptions;
+    /// The same after a change, once that is durable. Unlike the other queries, this one writes, but it
+    /// too can be repeated.
+    "change_options" ChangeOptions(OptionChanges) -> LiveOptions;
     /// A check of `x` against the recomputed residuals of some rows. Not sent between nodes.
     #[serde(skip)]
     "probes" Probes(RowSample) -> ProbeResult;
@@ -136,6 +143,7 @@ impl Query {
                 | Self::Solution(_)
                 | Self::Alarms(_)
                 | Self::StateChanges(_)
+                | Self::Options(_)
         )
     }
 
@@ -144,6 +152,7 @@ impl Query {
         match self {
             Self::Inputs(_) => Some(Feature::Inputs),
             Self::Alarms(_) | Self::StateChanges(_) => Some(Feature::Alarms),
+            Self::Options(_) | Self::ChangeOptions(_) => Some(Feature::History),
             _ => None,
         }
     }
@@ -172,6 +181,10 @@ impl TypedQuery for Query {
 /// The argument of [`Query::Status`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GetStatus;
+
+/// The argument of [`Query::Options`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct GetOptions;
 
 /// The argument of [`Query::Agents`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]

@@ -7,7 +7,8 @@ use weir_policy::ids::SystemVersion;
 use weir_protocol::json::is_default;
 use weir_protocol::status::SessionStatus;
 use weir_protocol::values::accuracy::AccuracyFields;
-use weir_solver::{Accuracy, Id};
+use weir_solver::advanced::Labels;
+use weir_solver::{Accuracy, Id, NetworkError};
 
 /// A query for the solution. If a worker holds the solve, the read waits for it to
 /// return. During a long setup, a read without `min_version` returns at once without `x`.
@@ -47,6 +48,26 @@ pub struct Unknowns {
 impl Unknowns {
     pub const ALL: &Self = &Self { ids: None, with_labels: false };
     pub const NONE: &Self = &Self { ids: Some(vec![]), with_labels: false };
+
+    /// Returns the `indices` and the `labels` of a [`ReadResult`], in a system with the `known` labels.
+    pub(crate) fn locate(&self, known: &Labels) -> Result<Located, NetworkError> {
+        let indices = self.ids.as_ref().map(|ids| known.positions(ids)).transpose()?;
+        let labels = match (self.with_labels, &indices) {
+            (false, _) => None,
+            (true, Some(indices)) => known.select(indices).map(Arc::new),
+            (true, None) => known.all(),
+        };
+        Ok((indices, labels))
+    }
+}
+
+type Located = (Option<Vec<u32>>, Option<Arc<Vec<String>>>);
+
+/// Returns `residual_norm / ‖b‖₂`, or `residual_norm` itself if `b = 0`.
+pub(crate) fn relative_residual(residual_norm: f64, b_norm: f64) -> f64 {
+    let scale = if b_norm > 0.0 { b_norm } else { 1.0 };
+    // The quotient can overflow for a huge initial guess and a tiny `b`.
+    (residual_norm / scale).min(f64::MAX)
 }
 
 impl ReadResult {

@@ -35,7 +35,7 @@ impl Solve {
     ///
     /// # Errors
     /// Fails if a selected name is unknown.
-    pub(super) fn list_inputs(
+    pub(crate) fn list_inputs(
         &self,
         query: &InputsQuery,
         rules: VotingRules,

@@ -10,6 +10,7 @@ mod input_list;
 mod inputs;
 mod memory;
 mod monitor;
+mod options;
 mod publish;
 mod quantum;
 mod queries;
@@ -44,6 +45,7 @@ use weir_policy::reports::Reports;
 use weir_policy::reports::membership::Membership;
 use weir_policy::scheduling::{self, Lane, QuantumBudget};
 use weir_policy::stored_bytes::StoredBytes;
+use weir_protocol::live_options::LiveOptions;
 use weir_protocol::storage::record::Checkpoint;
 use weir_protocol::stream::frame::SystemReplaced;
 use weir_runtime::environment::FaultInjector;
@@ -60,6 +62,8 @@ pub struct Solve {
     accepted: IdempotencyTable,
     reports: Reports,
     monitor: Monitor,
+    /// The session has a copy, which follows this one.
+    options: LiveOptions,
     /// The system's part of its tenant's stored bytes, if it is persisted.
     stored: Weak<StoredBytes>,
     memory: MemoryBudget,
@@ -130,6 +134,7 @@ impl Solve {
             requested_options: solver.options().clone(),
             reports: Reports::for_network(solver.network()),
             monitor: Monitor::default(),
+            options: LiveOptions::default(),
             solver,
             accepted: IdempotencyTable::default(),
             stored: Weak::new(),
@@ -357,6 +362,8 @@ impl Solve {
             accepted: batch.accepted,
             agent_reports: batch.agent_reports,
             reports: batch.reports,
+            updates: batch.records,
+            replaced_by: batch.replaced_by,
             ..Default::default()
         };
 
@@ -387,9 +394,6 @@ impl Solve {
         report.outcome = ended.or(corrected.map(Outcome::Stopped));
         report.nodes = batch.nodes;
         report.has_grown = batch.has_grown;
-        if !batch.has_grown {
-            report.updates = batch.records;
-        }
 
         let queries = QueryBatch::new(queries, agents, batch.lanes, report);
         self.query_and_step(queries, budget, stopwatch, cancel)

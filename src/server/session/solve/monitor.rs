@@ -11,10 +11,10 @@
 use std::mem::take;
 use std::time::Duration;
 
-use weir_policy::ids::{SystemVersion, UpdateSource};
+use weir_policy::ids::SystemVersion;
 use weir_policy::scheduling::{self, Lane, QuantumBudget};
-use weir_protocol::alarms::{Alarm, AlarmKind, AlarmLog, AlarmRules, Cause, CheckedVersions};
-use weir_protocol::costs::MAX_NAME_BYTES;
+use weir_protocol::alarms::{Alarm, AlarmKind, AlarmLog, Cause, CheckedVersions};
+use weir_protocol::live_options::LiveOptions;
 use weir_protocol::values::timestamp::Timestamp;
 use weir_runtime::moment::Moment;
 use weir_runtime::stopwatch::Stopwatch;
@@ -31,7 +31,6 @@ const MAX_UNCHECKED_TIME: Duration = Duration::from_millis(100);
 /// What the checks of a solve have found so far.
 #[derive(Default)]
 pub(super) struct Monitor {
-    rules: AlarmRules,
     /// Whether any output had a limit at the last check, or has been given one since.
     has_limits: bool,
     states: Alerts,
@@ -69,7 +68,7 @@ impl Monitor {
         self.has_limits || self.is_unsolved
     }
 
-    /// Makes the current version due for another check, because a correction has changed `x`.
+    /// Makes the current version due for another check, because `x` or the dead band has changed.
     pub(super) fn invalidate(&mut self) {
         if self.is_active() {
             self.pending = Some(Precision::Iterate);
@@ -77,21 +76,14 @@ impl Monitor {
     }
 }
 
-/// Returns the name that a client has given as the sender of an update. In a feed, that name follows the
-/// padded name of the feed.
-pub(super) fn sender_name(source: &UpdateSource) -> &str {
-    let in_feed = source.node.get(MAX_NAME_BYTES + 1..);
-    in_feed.unwrap_or(&source.node)
-}
-
 impl Solve {
-    /// Makes a live solve check its limits, and continue from the states in `log`. Call it before the
+    /// Gives a live solve its `options`, and makes it check its limits, starting from the states in `log`. Call it before the
     /// first quantum.
-    pub(crate) fn start_checks(&mut self, rules: AlarmRules, log: &AlarmLog, time: Timestamp) {
+    pub(crate) fn start_checks(&mut self, options: LiveOptions, log: &AlarmLog, time: Timestamp) {
+        self.options = options;
         let version = self.system_version();
         let has_limits = self.solver.network().is_some_and(Network::has_limits);
         self.monitor = Monitor {
-            rules,
             // The states of outputs whose limits were removed may have yet to be cleared.
             has_limits: has_limits || !log.states().is_empty(),
             states: log.states().clone().into(),
@@ -110,7 +102,7 @@ impl Solve {
 
     /// Returns whether each update must wait for the check of the version before it.
     pub(crate) fn checks_every_version(&self) -> bool {
-        self.has_checks() && self.monitor.rules.versions == CheckedVersions::All
+        self.has_checks() && self.options.alarms.versions == CheckedVersions::All
     }
 
     /// Returns whether the next update must wait, because the current version is unchecked.
@@ -231,7 +223,7 @@ impl Solve {
             monitor.raised.push(Alarm::new(AlarmKind::Solved, cause.clone()));
         }
 
-        let dead_band = monitor.rules.dead_band;
+        let dead_band = self.options.alarms.dead_band;
         let rules = WatchRules { reports_only_changes: true, dead_band, defers_uncertainty: false };
         let changes = monitor.states.observe(outputs, rules).outputs.into_iter();
         let alarm = |output| Alarm { doubtful_inputs, ..Alarm::of_state(output, cause.clone()) };

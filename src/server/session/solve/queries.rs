@@ -72,7 +72,7 @@ impl Solve {
         });
         let entries: usize = entries.sum();
         let reads = queries.iter().map(|query| match query {
-            Query::Entries(_) => 0,
+            Query::Entries(_) | Query::ChangeOptions(_) => 0,
             Query::Probes(RowSample::All) => self.probe_work(self.solver.order()),
             Query::Probes(RowSample::Random { probes, .. }) => {
                 self.probe_work(probes * PROBE_ROWS.min(self.solver.order()))
@@ -126,7 +126,8 @@ impl Solve {
             | Query::Labels(_)
             | Query::Solution(_)
             | Query::Alarms(_)
-            | Query::StateChanges(_) => {
+            | Query::StateChanges(_)
+            | Query::Options(_) => {
                 unreachable!("the session answers these without a worker")
             }
             Query::Entries(query) => {
@@ -172,6 +173,9 @@ impl Solve {
                     |source| self.accepted.lookup(source, &Update::new()) == KeyStatus::New;
                 stopwatch.lap(Work { nonzeros: sources.len() as u64, flops: 0 });
                 Ok(QueryResult::AnyApplied(Box::new(!sources.iter().all(is_new))))
+            }
+            Query::ChangeOptions(changes) => {
+                self.change_options(*changes).map(Box::new).map(QueryResult::ChangeOptions)
             }
             Query::System(_) => Ok(QueryResult::System(Box::new(self.copy_system(stopwatch)))),
         })

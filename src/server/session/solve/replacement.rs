@@ -13,10 +13,10 @@ use weir_policy::ids::{SystemVersion, UpdateSource};
 use weir_policy::session_size::SessionSize;
 use weir_protocol::problem::{Problem, ProblemKind};
 use weir_protocol::queries::system::system_arrays;
-use weir_solver::advanced::{Diagnosis, LinearSystem, SolverExt, Work};
+use weir_solver::advanced::{Diagnosis, EntryError, LinearSystem, RoundingErrors, SolverExt, Work};
 use weir_solver::{Error, Network, Solver};
 
-use crate::solve::monitor::{NewVersion, sender_name};
+use crate::solve::monitor::NewVersion;
 use crate::solve::{Arrival, Solve, UpdateVerdict};
 
 /// Approximate number of passes over a system that analyzing it and building its solver take.
@@ -30,6 +30,9 @@ pub struct Replacement {
     /// The labels, edges and outputs of `system`. Those of the old system are discarded.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub network: Option<Arc<Network>>,
+    /// The rounding errors of a system from a history: the row, the column, `lost` and `initial`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub rounding: Vec<(u32, u32, f64, f64)>,
 }
 
 /// Why a session rejected the system in a replacement.
@@ -57,7 +60,26 @@ impl From<ReplacementError> for Problem {
 
 impl Replacement {
     pub(super) fn new(system: LinearSystem) -> Self {
-        Self { system: Arc::new(system), network: None }
+        Self { system: Arc::new(system), network: None, rounding: vec![] }
+    }
+
+    pub(super) fn with_rounding(self, errors: &RoundingErrors) -> Self {
+        let rows = errors
+            .iter()
+            .map(|((row, col), EntryError { lost, initial })| (row, col, lost, initial));
+        Self { rounding: rows.collect(), ..self }
+    }
+
+    /// Returns the rounding errors of the stored entries. Others could only take memory.
+    pub fn rounding_errors(&self) -> RoundingErrors {
+        let matrix = self.system.matrix();
+        let is_stored = |(row, col, ..): &&(u32, u32, f64, f64)| {
+            matrix.outer_view(*row as usize).is_some_and(|row| row.get(*col as usize).is_some())
+        };
+        let errors = self.rounding.iter().filter(is_stored);
+        errors
+            .map(|&(row, col, lost, initial)| ((row, col), EntryError { lost, initial }))
+            .collect()
     }
 
     /// Returns what its idempotency key identifies.
@@ -93,6 +115,7 @@ impl Solve {
         &mut self,
         replacement: Replacement,
         source: Option<UpdateSource>,
+        sender: Option<&str>,
         arrival: Arrival,
     ) -> Result<SystemVersion, UpdateVerdict> {
         let content = replacement.content();
@@ -112,7 +135,7 @@ impl Solve {
         self.solver = solver;
         self.monitor_version(NewVersion {
             arrival,
-            sender: key.as_ref().map(|(source, _)| sender_name(source)),
+            sender,
             limits: limits.unwrap_or_default(),
             sets_limits: self.solver.network().is_some_and(Network::has_limits),
         });
@@ -130,7 +153,8 @@ impl Solve {
 
     fn build_solver(&mut self, replacement: Replacement) -> Result<Solver, ReplacementError> {
         let size = replacement.size() + SessionSize::of_keys(self.accepted.memory_bytes());
-        let Replacement { system, network } = replacement;
+        let rounding = replacement.rounding_errors();
+        let Replacement { system, network, .. } = replacement;
 
         // The method is selected for the memory that remains.
         let mut options = self.requested_options.clone();
@@ -142,6 +166,7 @@ impl Solve {
             solver.set_network(Arc::unwrap_or_clone(network))?;
         }
         solver.enable_verification();
+        solver.set_rounding_errors(&rounding);
 
         // As in a new session, that memory limits factorizations, but not later entries.
         solver.raise_memory_limit(self.requested_options.max_memory_bytes);

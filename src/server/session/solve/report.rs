@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use weir_protocol::history::Provenance;
 use weir_protocol::storage::record::{Checkpoint, UpdateRecord};
 use weir_protocol::stream::frame::{AgentChanged, Estimates, SystemReplaced, XPartial};
 use weir_solver::advanced::{
@@ -93,9 +94,12 @@ pub struct QuantumReport {
     /// Records of the updates that the worker applied in this time slice, to be persisted or
     /// certified. Empty unless requested.
     pub updates: Vec<UpdateRecord>,
+    /// That of a replacement, if the session has a history.
+    pub replaced_by: Option<Provenance>,
     /// The positions that have gained or lost their node.
     pub nodes: Vec<u32>,
-    /// Whether new nodes have increased n. A checkpoint then takes the place of `updates`.
+    /// Whether new nodes have increased n. The store and the validators then get a checkpoint instead of
+    /// `updates`.
     pub has_grown: bool,
     /// A copy of the system and `x` for the store, taken after this time slice's updates, if
     /// requested.

@@ -8,7 +8,10 @@ use weir_policy::access::Permission;
 use weir_policy::ids::UpdateSource;
 use weir_policy::reports::CostReport;
 use weir_policy::stored_bytes::network_edit_bytes;
-use weir_protocol::costs::Propagation;
+use weir_protocol::costs::{IDEMPOTENCY_KEY, MAX_NAME_BYTES, Propagation};
+use weir_protocol::history::{LineChange, LineParts};
+use weir_protocol::problem::Problem;
+use weir_protocol::queries::system::ReplacementRequest;
 use weir_solver::advanced::LinearSystem;
 use weir_solver::{Network, Update};
 
@@ -61,6 +64,10 @@ pub struct SourcedUpdate {
     /// The sender and idempotency key. Without them, a retry cannot be distinguished from a new
     /// update. A report has none, because it names its agent.
     pub source: Option<UpdateSource>,
+    /// The name of the sender, if `source` does not have it.
+    pub sender: Option<Arc<str>>,
+    /// The name of the caller's API key or token. The session's node sets this.
+    pub key_name: Option<Arc<str>>,
     pub propagation: Propagation,
     /// Whether the update is from a feed. The session sets this.
     pub is_from_feed: bool,
@@ -80,7 +87,14 @@ impl SourcedUpdate {
 
     /// Wraps any content, which may be forwarded to the session's owner.
     pub fn from_content(content: UpdateContent, source: Option<UpdateSource>) -> Self {
-        Self { content, source, propagation: Propagation::ToOwner, is_from_feed: false }
+        Self {
+            content,
+            source,
+            sender: None,
+            key_name: None,
+            propagation: Propagation::ToOwner,
+            is_from_feed: false,
+        }
     }
 
     /// Wraps an agent's report, which may be forwarded to the session's owner.
@@ -100,6 +114,30 @@ impl SourcedUpdate {
             replacement.network = network.map(Arc::new);
         }
         self
+    }
+
+    /// Parses the change in a line of a history, with its sender. Returns `None` if it has none.
+    ///
+    /// # Errors
+    /// Fails if the line is invalid.
+    pub fn from_line(line: &LineParts<'_>) -> Result<Option<Self>, Problem> {
+        let update = match line.change()? {
+            None => return Ok(None),
+            Some(LineChange::Update(update)) => Self::new(update, None),
+            Some(LineChange::System(request, rounding)) => {
+                let ReplacementRequest { system, network, .. } = *request;
+                let replacement = Box::new(Replacement::new(system).with_rounding(&rounding));
+                Self::from_content(UpdateContent::Replacement(replacement), None)
+                    .with_network(network)
+            }
+        };
+        Ok(Some(Self { sender: line.source()?, ..update }))
+    }
+
+    /// Returns the name that the client has given as the sender, or else the agent of a report.
+    pub fn sender_name(&self) -> Option<&str> {
+        let agent = self.content.as_report().map(|report| report.agent.as_str());
+        agent.or(self.sender.as_deref()).or_else(|| self.source.as_ref().and_then(sender_name))
     }
 
     pub fn is_replacement(&self) -> bool {
@@ -122,6 +160,12 @@ impl SourcedUpdate {
     }
 }
 
+/// Returns the sender in an idempotency key. In a feed, its name follows the padded name of the feed.
+pub(super) fn sender_name(source: &UpdateSource) -> Option<&str> {
+    let name = source.node.get(MAX_NAME_BYTES + 1..).unwrap_or(&source.node);
+    (name != IDEMPOTENCY_KEY).then_some(name)
+}
+
 /// A [`SourcedUpdate`] as nodes send it to each other. `update` is always present, and is empty for
 /// a report or a replacement. The fields are borrowed for encoding and owned for decoding.
 #[derive(Serialize, Deserialize)]
@@ -133,6 +177,8 @@ struct WireUpdate<Edits, Report, System, Source> {
     #[serde(default = "Option::default", skip_serializing_if = "Option::is_none")]
     replacement: Option<System>,
     source: Option<Source>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    sender: Option<Arc<str>>,
 }
 
 impl Serialize for SourcedUpdate {
@@ -142,6 +188,7 @@ impl Serialize for SourcedUpdate {
             report: self.content.as_report(),
             replacement: self.content.as_replacement(),
             source: self.source.as_ref(),
+            sender: self.sender.clone(),
         };
         wire.serialize(serializer)
     }
@@ -154,6 +201,6 @@ impl From<WireUpdate<Update, Box<CostReport>, Box<Replacement>, UpdateSource>> f
             (None, Some(report)) => UpdateContent::Report(report),
             (None, None) => UpdateContent::Edits(Arc::new(wire.update)),
         };
-        Self::from_content(content, wire.source)
+        Self { sender: wire.sender, ..Self::from_content(content, wire.source) }
     }
 }

@@ -1,6 +1,6 @@
 //! The `stored_bytes` quota for updates and replacements. The new size is reserved before a change
 //! is applied, and corrected afterward. A session is charged for its system, or for its idempotency
-//! keys and agent reports if those are larger.
+//! keys and agent reports if those are larger, plus the limit of its retained logs.
 
 use std::sync::Weak;
 
@@ -67,13 +67,18 @@ impl Solve {
 
     fn reserve(&self, bytes: u64) -> Result<(), UpdateVerdict> {
         let Some(stored) = self.stored.upgrade() else { return Ok(()) };
-        stored.grow_to(bytes).map_err(UpdateVerdict::OverQuota)
+        stored.grow_to(bytes + self.options.reserved_bytes()).map_err(UpdateVerdict::OverQuota)
     }
 
     /// Records the actual size of the session, which releases any unused reservation.
     pub(super) fn record_stored_size(&self) {
         if let Some(stored) = self.stored.upgrade() {
-            stored.set(system_bytes(&self.solver).max(self.history_bytes()));
+            stored.set(self.stored_size() + self.options.reserved_bytes());
         }
+    }
+
+    /// Returns the size of the session without its retained logs.
+    pub(super) fn stored_size(&self) -> u64 {
+        system_bytes(&self.solver).max(self.history_bytes())
     }
 }

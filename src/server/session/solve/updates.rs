@@ -5,11 +5,13 @@ use std::borrow::Cow;
 use std::sync::Arc;
 
 use weir_policy::admission::Overload;
+use weir_policy::history::Retention;
 use weir_policy::idempotency::{Content, KeyStatus};
 use weir_policy::ids::UpdateSource;
 use weir_policy::reports::CostReport;
 use weir_policy::reports::membership::AgentState;
 use weir_policy::scheduling::QuantumBudget;
+use weir_protocol::history::Provenance;
 use weir_protocol::storage::record::UpdateRecord;
 use weir_protocol::stream::frame::AgentChanged;
 use weir_protocol::values::timestamp::Timestamp;
@@ -22,8 +24,9 @@ use weir_solver::{NetworkEdits, Update};
 
 use crate::solve::growth::rejection;
 use crate::solve::memory::Shortage;
-use crate::solve::monitor::{NewVersion, sender_name};
+use crate::solve::monitor::NewVersion;
 use crate::solve::replacement::ANALYSIS_PASSES;
+use crate::solve::sourced_update::sender_name;
 use crate::solve::{
     AgentRules, Lanes, QuantumInput, Report, Solve, SourcedUpdate, UpdateContent, UpdateVerdict,
 };
@@ -43,6 +46,7 @@ pub(super) struct UpdateBatch {
     pub accepted: UpdateStats,
     pub agent_reports: u64,
     pub is_replaced: bool,
+    pub replaced_by: Option<Provenance>,
     /// The positions that have gained or lost their node.
     pub nodes: Vec<u32>,
     pub has_grown: bool,
@@ -83,6 +87,7 @@ impl UpdateBatch {
             accepted: UpdateStats::default(),
             agent_reports: 0,
             is_replaced: false,
+            replaced_by: None,
             nodes: vec![],
             has_grown: false,
             has_suggested: false,
@@ -171,12 +176,27 @@ impl Solve {
         batch: &mut UpdateBatch,
         work: &mut Work,
     ) -> Result<UpdateVerdict, UpdateVerdict> {
-        let SourcedUpdate { content, source, .. } = update;
         let QuantumInput { now, agents, recording, .. } = batch.input;
         let arrival = Arrival { now, wall_time: agents.node_time };
         let order = self.solver.order();
 
-        let Committed { record, nodes, limits, superseded } = match content {
+        // Most sessions need no name, and so are spared its copy.
+        let has_history = self.options.history.is_some_and(Retention::is_on);
+        let sets_limits = update
+            .content
+            .as_edits()
+            .and_then(Update::network_edits)
+            .is_some_and(NetworkEdits::sets_limits);
+        let needs_name = has_history || sets_limits || self.has_checks() || update.is_replacement();
+        let sender = update.sender_name().filter(|_| needs_name).map(Arc::<str>::from);
+        let SourcedUpdate { content, source, key_name, .. } = update;
+        let provenance = has_history.then(|| Provenance {
+            time: arrival.wall_time,
+            source: sender.clone(),
+            key_name,
+        });
+
+        let Committed { mut record, nodes, limits, superseded } = match content {
             UpdateContent::Edits(update) => self.apply_edits(update, source, arrival)?,
             UpdateContent::Report(report) => {
                 let previous_state = self.members().state(&report.agent);
@@ -190,8 +210,10 @@ impl Solve {
             }
             UpdateContent::Replacement(replacement) => {
                 *work += replacement.work();
-                let system_version = self.replace(*replacement, source, arrival)?;
+                let system_version =
+                    self.replace(*replacement, source, sender.as_deref(), arrival)?;
                 batch.is_replaced = true;
+                batch.replaced_by = provenance;
                 return Ok(UpdateVerdict::Accepted { system_version, superseded: 0 });
             }
         };
@@ -205,7 +227,8 @@ impl Solve {
         self.changes.relabel(&nodes);
         batch.nodes.extend(nodes);
 
-        self.monitor_record(&record, limits, arrival);
+        self.monitor_record(&record, limits, sender.as_deref(), arrival);
+        record.provenance = provenance.map(Box::new);
 
         let system_version = record.version;
         self.observe(&record);
@@ -219,12 +242,12 @@ impl Solve {
         &mut self,
         record: &UpdateRecord,
         limits: Vec<LimitChange>,
+        sender: Option<&str>,
         arrival: Arrival,
     ) {
-        let agent = record.report.as_ref().map(|report| report.agent.as_str());
         self.monitor_version(NewVersion {
             arrival,
-            sender: agent.or(record.source.as_ref().map(sender_name)),
+            sender,
             limits,
             sets_limits: record.delta.network_edits().is_some_and(NetworkEdits::sets_limits),
         });
@@ -238,7 +261,12 @@ impl Solve {
         arrival: Arrival,
     ) {
         if let Ok(Committed { record, limits, .. }) = self.apply_edits(edits, source, arrival) {
-            self.monitor_record(&record, limits, arrival);
+            self.monitor_record(
+                &record,
+                limits,
+                record.source.as_ref().and_then(sender_name),
+                arrival,
+            );
         }
     }
 
@@ -361,6 +389,7 @@ impl Solve {
             source,
             sent_digest,
             inputs_edited_at: None,
+            provenance: None,
             version,
         };
         if let Some(source) = record.source.clone() {

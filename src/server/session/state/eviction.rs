@@ -208,7 +208,11 @@ impl State {
         let expires_after = self.expires_after();
         let sequence = self.published.sequence.next();
         let expires_at = self.wall_time_after(expires_after);
-        let status = SessionStatus { sequence, expires_at, ..self.status() };
+        let mut status = SessionStatus { sequence, expires_at, solver_load: 0.0, ..self.status() };
+        // No further write of this epoch will be confirmed to the session.
+        if let Some(history) = &mut status.history {
+            history.stored_version = Some(status.system_version);
+        }
         EvictedSession { status, expires_after: expires_after.unwrap_or(Duration::MAX) }
     }
 

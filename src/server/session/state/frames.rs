@@ -138,11 +138,7 @@ impl State {
     /// Returns an error frame that explains why the current system cannot be solved, unless that
     /// reason was already published. A later update may fix the system.
     pub(super) fn stuck_frame(&mut self, error: &Error) -> Option<FrameBody> {
-        let problem = StreamError {
-            kind: ProblemKind::from_solver_error(error),
-            detail: error.to_string(),
-            hint: error.hint().map(str::to_owned),
-        };
+        let problem = stream_error(error);
         let previous = self.stuck_reason.replace(problem.clone());
         let is_repeated = previous.is_some_and(|previous| previous.detail == problem.detail);
         (!is_repeated).then_some(FrameBody::Error { problem })
@@ -198,5 +194,14 @@ impl State {
             warnings,
         );
         self.publish(vec![FrameBody::SessionOpened(Box::new(opened))]);
+    }
+}
+
+/// Describes why a system cannot be solved.
+pub(crate) fn stream_error(error: &Error) -> StreamError {
+    StreamError {
+        kind: ProblemKind::from_solver_error(error),
+        detail: error.to_string(),
+        hint: error.hint().map(str::to_owned),
     }
 }

@@ -9,6 +9,7 @@ use weir_solver::MethodName;
 use crate::effect::Effect;
 use crate::solve::{Quantum, Solve, SourcedUpdate};
 use crate::state::State;
+use crate::state::history::HistoryWriter;
 use crate::state::lifecycle::Lifecycle;
 
 /// Maximum freed memory that a session may leave unreported, provided that it is at most a quarter
@@ -74,7 +75,8 @@ impl State {
             + checkpoint_bytes
             + replica_bytes
             + label_bytes
-            + self.alarms.memory_bytes();
+            + self.alarms.memory_bytes()
+            + self.history.as_ref().map_or(0, HistoryWriter::memory_bytes);
         let working_bytes = solve.size().working_bytes(self.log.durability().is_some());
         solve.record_usage(bytes, if self.stream.live { working_bytes } else { 0 })
     }

@@ -14,10 +14,12 @@ mod corrections;
 mod eviction;
 mod feeds;
 mod frames;
+mod history;
 mod latencies;
 mod lifecycle;
 mod lifetime;
 mod memory;
+mod options;
 mod quanta;
 mod queries;
 mod reads;
@@ -38,9 +40,12 @@ use certification::CertificationState;
 use clock::SessionClock;
 use corrections::Corrections;
 use eviction::EvictionState;
+pub(crate) use frames::stream_error;
+use history::HistoryWriter;
 use latencies::Latencies;
 use lifecycle::Lifecycle;
 use memory::{MemoryUsage, ParkedQuantum};
+use options::OptionsWaiter;
 use queries::PendingQueries;
 use rand_chacha::ChaCha8Rng;
 use reads::{PendingRead, XCache};
@@ -54,8 +59,11 @@ use weir_policy::convergence::ConvergenceTracker;
 use weir_policy::durability::{self, Durability, StoreActivity};
 use weir_policy::epochs::EpochHistory;
 use weir_policy::ids::{FrameSequence, SessionId, SystemVersion};
+use weir_policy::load::Load;
 use weir_policy::scheduling::RunCostEstimator;
 use weir_protocol::alarms::AlarmLog;
+use weir_protocol::history::Provenance;
+use weir_protocol::live_options::LiveOptions;
 use weir_protocol::problem::warning::Warning;
 use weir_protocol::status::SessionTakeover;
 use weir_protocol::storage::record::Checkpoint;
@@ -113,6 +121,9 @@ pub struct State {
     parked: Option<ParkedQuantum>,
     setup: PendingSetup,
     log: UpdateLog,
+    /// Present if the session has a history.
+    history: Option<HistoryWriter>,
+    option_waiters: Vec<OptionsWaiter>,
     feed: PendingFeed,
     queries: PendingQueries,
     readers: Vec<PendingRead>,
@@ -143,6 +154,7 @@ pub struct State {
     certification: Option<CertificationState>,
     corrections: Corrections,
     latencies: Latencies,
+    load: Load,
     /// Present while an agent has a time to live.
     expiry_check: Option<ExpiryCheck>,
 
@@ -211,7 +223,7 @@ struct InitialState {
 }
 
 /// How a session was opened and used before it started on this node.
-struct SessionHistory {
+struct EarlierUse {
     opened_at: Timestamp,
     age: Duration,
     last_activity: Timestamp,
@@ -220,7 +232,7 @@ struct SessionHistory {
     takeover: Option<SessionTakeover>,
 }
 
-impl SessionHistory {
+impl EarlierUse {
     fn of_new(now: Timestamp, is_attached: bool) -> Self {
         Self {
             opened_at: now,
@@ -314,14 +326,18 @@ impl State {
             alarms = std::mem::take(&mut restored.alarms);
         }
         if stream.live {
-            solve.start_checks(stream.alarms, &alarms, wall);
+            solve.start_checks(LiveOptions::of(&stream), &alarms, wall);
         }
         solve.charge_to(memory);
         summary.count_agents(&solve);
 
-        let history = match &restored {
-            Some(restored) => SessionHistory::of_restored(restored, wall),
-            None => SessionHistory::of_new(wall, subscriber.is_some() && !stream.is_persistent()),
+        let history = (stream.has_history() && durability.is_some()).then(|| {
+            let restored_from = restored.as_ref().map(|restored| restored.durable_version);
+            HistoryWriter::new(published.system_version, Provenance::at(wall), restored_from)
+        });
+        let earlier = match &restored {
+            Some(restored) => EarlierUse::of_restored(restored, wall),
+            None => EarlierUse::of_new(wall, subscriber.is_some() && !stream.is_persistent()),
         };
         let subscriber = subscriber.map(|subscriber| Subscribe {
             subscriber,
@@ -338,8 +354,8 @@ impl State {
             epochs,
             limits: Limits::new(config, &stream),
             now,
-            clock: SessionClock::start(now, history.opened_at, history.age),
-            last_activity: history.last_activity,
+            clock: SessionClock::start(now, earlier.opened_at, earlier.age),
+            last_activity: earlier.last_activity,
             effects: vec![],
             published,
             subscribers: Subscribers::default(),
@@ -347,7 +363,7 @@ impl State {
             summary,
             progress: Progress::default(),
             stuck_reason: None,
-            takeover: history.takeover,
+            takeover: earlier.takeover,
             has_solved: false,
             must_evict: false,
             run_costs: RunCostEstimator::default(),
@@ -355,6 +371,8 @@ impl State {
             parked: None,
             setup: PendingSetup::None,
             log,
+            history,
+            option_waiters: vec![],
             feed: PendingFeed::default(),
             queries: PendingQueries::default(),
             alarms: SessionAlarms::new(alarms),
@@ -364,12 +382,13 @@ impl State {
                 .map(|names| CertificationState::new(names, stream.swarm_agreement)),
             corrections: Corrections::default(),
             latencies: Latencies::default(),
-            eviction: EvictionState::new(now, config, history.unused_time),
+            load: Load::default(),
+            eviction: EvictionState::new(now, config, earlier.unused_time),
             expiry_check: None,
             readers: vec![],
             x_cache: XCache::default(),
             stop_waiters: vec![],
-            is_attached: history.is_attached,
+            is_attached: earlier.is_attached,
             resumes_after_stop: stream.is_persistent() && context.outlives_failures,
             memory: MemoryUsage::reported(solve.memory_bytes()),
             lifecycle: Lifecycle::Local(Box::new(solve)),
@@ -451,6 +470,7 @@ impl State {
         if let Some(restored) = restored {
             self.publish_restored(&restored);
         }
+        self.announce_active_alarms();
         if let Some(first) = subscriber {
             self.on_subscribe(first);
         }

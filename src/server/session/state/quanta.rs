@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use weir_policy::scheduling::{self, Lane, Workload};
 use weir_protocol::stream::frame::{EndReason, FrameBody};
+use weir_runtime::moment::Moment;
 use weir_solver::advanced::{Outcome, SolverExt};
 
 use crate::effect::{Effect, Input};
@@ -44,6 +45,7 @@ impl State {
                 return self.end_with_failure(&failure, end_reason);
             }
         };
+        self.load.record(report.elapsed, self.now.since(Moment::default()));
         if let Some(lane) = solve.unfinished_lane() {
             return self.run_quantum(solve, QuantumInput::default(), lane, Workload::Other);
         }
@@ -98,7 +100,12 @@ impl State {
             self.start_setup(job);
         }
 
-        self.forward_to_coordinator(&report.updates);
+        if !report.has_grown && !report.is_replaced() {
+            self.forward_to_coordinator(&report.updates);
+        }
+        if let Some(history) = &mut self.history {
+            history.record(&report, solve.system_version());
+        }
         let had_missed_feed_updates = self.stream.has_missed_feed_updates();
         self.collect_alarms(&mut solve);
         self.persist(&mut report);
@@ -186,7 +193,7 @@ impl State {
 
         let setup = self.setup.take_finished();
         let mut recording = self.log.recording();
-        recording.updates |= self.certification.is_some();
+        recording.updates |= self.certification.is_some() || self.history.is_some();
         let has_other_work = setup.is_some() || correction.is_some() || recording.checkpoint;
         let workload = if self.stream.live && !has_other_work && !may_resize {
             request_workload(&solve, &updates, &queries)
@@ -224,9 +231,13 @@ impl State {
         })
     }
 
-    /// Returns whether updates need not wait for a check of the limits, or for its alarms to be stored.
+    /// Returns whether updates need not wait for a check of the limits, or for the store.
     fn may_dispatch(&self, solve: &Solve) -> bool {
-        !solve.awaits_check() && !self.has_alarm_backlog()
+        !solve.awaits_check() && !self.awaits_store()
+    }
+
+    pub(super) fn awaits_store(&self) -> bool {
+        self.has_alarm_backlog() || self.awaits_history()
     }
 
     /// Takes the queries for the next quantum.

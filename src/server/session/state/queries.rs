@@ -7,6 +7,7 @@
 
 use tokio::sync::oneshot;
 use weir_policy::scheduling::Workload;
+use weir_protocol::live_options::LiveOptions;
 use weir_protocol::stream::frame::EndReason;
 
 use crate::effect::Effect;
@@ -114,6 +115,10 @@ impl State {
         for reply_to in std::mem::take(&mut self.queries.in_flight) {
             // A quantum that was cancelled before it started has no results.
             let result = results.next().unwrap_or(Err(NodeError::Ended));
+            if let Ok(QueryResult::ChangeOptions(options)) = result {
+                self.adopt_options(*options, reply_to);
+                continue;
+            }
             let result = result.map(|result| self.complete_query(result, is_ending));
             self.effects.push(Effect::ReplyToQuery(reply_to, result));
         }
@@ -201,6 +206,10 @@ impl State {
             }
             Query::Solution(request) => return self.on_read(request, reply_to),
             Query::Alarms(query) => return self.on_alarm_read(query, reply_to),
+            Query::Options(_) => {
+                let options = QueryResult::Options(Box::new(LiveOptions::of(&self.stream)));
+                self.update_rejection().map_or(Ok(options), Err)
+            }
             Query::StateChanges(_) if self.is_evicted() => Err(NodeError::Evicted),
             Query::StateChanges(query) => {
                 Ok(QueryResult::StateChanges(Box::new(self.alarms.state_changes(query))))
@@ -229,7 +238,10 @@ impl State {
 
     fn query_rejection(&self, query: &Query) -> Option<NodeError> {
         let error = match (query, &self.lifecycle) {
-            (Query::Entries(_) | Query::Record(_) | Query::Agents(_), _) => self.update_rejection(),
+            (
+                Query::Entries(_) | Query::Record(_) | Query::Agents(_) | Query::ChangeOptions(_),
+                _,
+            ) => self.update_rejection(),
             (
                 Query::Probes(_) | Query::Outputs(_) | Query::Inputs(_),
                 Lifecycle::Ended { reason, .. },

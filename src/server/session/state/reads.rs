@@ -10,6 +10,7 @@ use tokio::sync::oneshot;
 use weir_policy::ids::SystemVersion;
 use weir_protocol::status::{SessionState, SessionStatus};
 use weir_protocol::stream::frame::{EndReason, StreamError};
+use weir_runtime::moment::Moment;
 use weir_solver::advanced::SolverExt;
 use weir_solver::{Accuracy, Id};
 
@@ -150,14 +151,8 @@ impl State {
     }
 
     /// Returns the result of a read, without its state.
-    fn locate(&self, Unknowns { ids, with_labels }: &Unknowns) -> Result<ReadResult, NodeError> {
-        let known = &self.summary.labels;
-        let indices = ids.as_ref().map(|ids| known.positions(ids)).transpose()?;
-        let labels = match (*with_labels, &indices) {
-            (false, _) => None,
-            (true, Some(indices)) => known.select(indices).map(Arc::new),
-            (true, None) => known.all(),
-        };
+    fn locate(&self, unknowns: &Unknowns) -> Result<ReadResult, NodeError> {
+        let (indices, labels) = unknowns.locate(&self.summary.labels)?;
         Ok(ReadResult { status: self.status(), state: None, indices, labels })
     }
 
@@ -302,6 +297,7 @@ impl State {
             outdated_ms: None,
             feeds: self.stream.feeds.clone(),
             durability: self.log.durability().filter(|_| state != SessionState::Ended),
+            history: self.history_status(),
             sequence: self.published.sequence,
             opened_at: self.clock.opened_at(),
             last_activity: if self.subscribers.is_empty() {
@@ -325,6 +321,8 @@ impl State {
             verification_state: self.verification_status(),
             tolerance: self.summary.tolerance,
             flops: self.progress.flops,
+            solver_time_ms: milliseconds(self.load.total()),
+            solver_load: self.load.share(self.now.since(Moment::default())),
             subscribers: self.subscribers.count(),
             memory_usage_mb: self.memory_usage_mb(),
             warnings: vec![],

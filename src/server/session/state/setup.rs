@@ -1,6 +1,7 @@
 //! Tracks a live session's background setup, which runs while the solve continues and is installed
 //! in the next quantum after it completes. At most one is in flight at a time.
 
+use weir_runtime::moment::Moment;
 use weir_solver::advanced::SetupJob;
 
 use crate::effect::Effect;
@@ -81,6 +82,9 @@ impl State {
 
     pub(super) fn on_setup_done(&mut self, finished: Option<FinishedSetup>) {
         let bytes = self.setup.bytes();
+        if let Some(finished) = &finished {
+            self.load.record(finished.elapsed, self.now.since(Moment::default()));
+        }
         if self.has_ended() {
             self.setup = PendingSetup::None;
             return self.report_freed_memory();

@@ -15,7 +15,7 @@ use weir_solver::advanced::analysis::Analysis;
 use weir_solver::advanced::{ConsecutiveIterations, Labels, SolverExt};
 use weir_solver::{MethodName, PreconditionerName, Solver};
 
-use crate::query::SolutionState;
+use crate::query::{SolutionState, relative_residual};
 use crate::solve::{LiveReport, Solve, StateReport};
 
 /// Properties of a session's system and method, cached for use while a worker holds the solve.
@@ -86,11 +86,8 @@ impl Summary {
         self.departed_agents = members.departed();
     }
 
-    /// Returns `residual_norm / ‖b‖₂`, or `residual_norm` itself if `b = 0`.
     pub(crate) fn relative(&self, residual_norm: f64) -> f64 {
-        let scale = if self.b_norm > 0.0 { self.b_norm } else { 1.0 };
-        // The quotient can overflow for a huge initial guess and a tiny `b`.
-        (residual_norm / scale).min(f64::MAX)
+        relative_residual(residual_norm, self.b_norm)
     }
 
     /// Builds the body of the `session_opened` frame.

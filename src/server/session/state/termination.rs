@@ -251,6 +251,7 @@ impl State {
         self.lifecycle = Lifecycle::Ended { reason, solution, solve: remaining };
         self.serve_remaining_readers(last_state);
         self.serve_alarm_readers();
+        self.fail_option_waiters();
         self.end_certification();
 
         if !is_on_worker {

@@ -13,6 +13,7 @@ use crate::error::NodeError;
 use crate::messages::UpdateVerdicts;
 use crate::solve::{QuantumReport, SourcedUpdate, UpdateVerdict};
 use crate::state::State;
+use crate::state::history::HistoryWriter;
 use crate::state::lifecycle::Lifecycle;
 use crate::update_log::{FailureResponse, StoreEvent};
 
@@ -113,12 +114,17 @@ impl State {
             Some(checkpoint) => self.persist_checkpoint(*checkpoint),
             None => self.log.persist_updates(logged, self.now, &mut self.effects),
         }
+        self.mark_history_sent();
         self.confirm_alarms();
     }
 
     pub(super) fn persist_checkpoint(&mut self, checkpoint: Checkpoint) {
         if self.log.durability().is_some() {
-            self.log.persist_checkpoint(self.to_record(checkpoint), self.now, &mut self.effects);
+            let history = self.history.as_ref().map(HistoryWriter::for_checkpoint);
+            let record = SessionRecord { history, ..self.to_record(checkpoint) };
+            self.log.persist_checkpoint(record, self.now, &mut self.effects);
+            self.mark_history_sent();
+            self.mark_options_sent();
         }
     }
 
@@ -134,6 +140,7 @@ impl State {
             epochs: self.epochs.clone(),
             checkpoint,
             alarms: self.alarms.copy_log(),
+            history: None,
         }
     }
 
@@ -149,13 +156,16 @@ impl State {
     }
 
     pub(super) fn on_persist_done(&mut self, ticket: u64, result: Result<(), StorageError>) {
-        let had_alarm_backlog = self.has_alarm_backlog();
+        let has_awaited_store = self.awaits_store();
         let is_stored = result.is_ok();
         let event = self.log.on_persist_done(ticket, result, self.now, &mut self.effects);
         if is_stored {
             self.confirm_alarms();
+            self.confirm_history();
+            self.confirm_options(ticket);
         }
         if let StoreEvent::Failed(_) = event {
+            self.fail_option_waiters();
             self.cancel_eviction();
         }
         // No frame may follow `end`.
@@ -176,7 +186,7 @@ impl State {
         self.refresh_memory();
         self.resume_certification();
         self.advance_eviction();
-        if had_alarm_backlog {
+        if has_awaited_store {
             self.advance();
         }
     }

@@ -154,6 +154,11 @@ impl UpdateLog {
         self.store.wants_checkpoint = true;
     }
 
+    /// Returns whether the last write has failed.
+    pub(crate) fn is_failing(&self) -> bool {
+        self.store.failures > 0
+    }
+
     /// Returns whether the store has acknowledged the session's entire state.
     pub(crate) fn is_fully_persisted(&self) -> bool {
         let StoreState { checkpoint_ticket, acked_ticket, sent_ticket, failures, .. } = &self.store;
@@ -504,9 +509,15 @@ impl StoreState {
 fn record_bytes(updates: &[UpdateRecord], edits: usize, cursors: &[FeedCursor]) -> u64 {
     const EDIT_BYTES: usize = 24;
     const REPORT_BYTES: usize = 256;
+    /// This includes the framing of a small update, so that a segment is not much larger than planned.
+    const PROVENANCE_BYTES: usize = 192;
     let mut bytes = (EDIT_BYTES * (edits + updates.len() + cursors.len())) as u64;
     for update in updates {
         bytes += network_edit_bytes(&update.delta) as u64;
+        if let Some(provenance) = &update.provenance {
+            let names = [&provenance.source, &provenance.key_name].into_iter().flatten();
+            bytes += (PROVENANCE_BYTES + names.map(|name| name.len()).sum::<usize>()) as u64;
+        }
         if let Some(report) = &update.report {
             bytes += (REPORT_BYTES + EDIT_BYTES * report.costs.len()) as u64;
         }

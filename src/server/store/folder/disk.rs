@@ -3,7 +3,7 @@
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, ErrorKind};
-use std::os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt};
+use std::os::unix::fs::{DirBuilderExt, FileExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
 use crate::StorageError;
@@ -38,6 +38,28 @@ impl Disk {
             #[cfg(test)]
             observer: None,
         }
+    }
+
+    pub(super) fn subfolder(&self, name: &str) -> Self {
+        let mut disk = self.clone();
+        disk.folder.push(name);
+        disk
+    }
+
+    /// Durably creates the folder, unless it exists. It will contain user data and secrets, so only its
+    /// owner may read it.
+    pub(super) fn create_folder(&self) -> io::Result<()> {
+        fs::DirBuilder::new().recursive(true).mode(0o700).create(&self.folder)?;
+        self.sync_parent()
+    }
+
+    /// Removes the folder with its files, if it exists.
+    pub(super) fn remove_folder(&self) -> io::Result<()> {
+        if !self.folder.try_exists()? {
+            return Ok(());
+        }
+        self.step(Step::Change)?;
+        fs::remove_dir_all(&self.folder)
     }
 
     pub(super) fn folder(&self) -> &Path {

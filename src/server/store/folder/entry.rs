@@ -140,10 +140,6 @@ pub(super) struct Replay {
 }
 
 impl Replay {
-    pub(super) fn damaged() -> Self {
-        Self { is_damaged: true, ..Self::default() }
-    }
-
     /// Applies the encoded entries in `bytes`, in order.
     pub(super) fn apply(&mut self, mut bytes: &[u8]) {
         while !bytes.is_empty() && !self.is_damaged {

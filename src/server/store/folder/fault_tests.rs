@@ -53,6 +53,7 @@ fn checkpoint(session: SessionId, number: u64) -> StorageWrite {
         epoch: number,
         version: SystemVersion(0),
         record: record(session, number),
+        archive: None,
     }
 }
 
@@ -399,6 +400,7 @@ fn rewrite(storage: &mut FolderStorage, action: &Action, model: &Model) {
             epoch: *epoch,
             version: SystemVersion(0),
             record: records[0].clone(),
+            archive: None,
         });
         for (number, record) in (1..).zip(&records[1..]) {
             let record = record.clone();
@@ -1045,6 +1047,7 @@ fn journal_stays_bounded() {
         epoch: 0,
         version: SystemVersion(0),
         record: vec![1; 6 * MIB as usize],
+        archive: None,
     }];
 
     for _ in 0..9 {

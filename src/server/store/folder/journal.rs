@@ -13,6 +13,7 @@
 //! they are damaged entries that the deletion supersedes.
 
 use std::collections::BTreeMap;
+use std::fs::File;
 use std::io;
 
 use weir_policy::ids::SessionId;
@@ -40,9 +41,41 @@ pub(super) struct Journal {
     interrupted: Option<SessionId>,
 }
 
+#[derive(Clone)]
 struct Location {
     header: Header,
     offset: u64,
+}
+
+impl Location {
+    /// Appends the entry to `bytes`. A damaged record keeps its wrong checksum.
+    fn read(&self, file: &File, bytes: &mut Vec<u8>) -> io::Result<()> {
+        self.header.encode(bytes);
+
+        let start = bytes.len();
+        bytes.resize(start + self.header.record_bytes as usize, 0);
+        read_available(file, self.offset + Header::BYTES as u64, &mut bytes[start..])
+    }
+}
+
+/// The entries that one session has in a journal. They stay readable after the journal is removed.
+pub(super) struct JournalEntries {
+    file: File,
+    locations: Vec<Location>,
+}
+
+impl JournalEntries {
+    pub(super) fn bytes(&self) -> u64 {
+        self.locations.iter().map(|location| location.header.entry_bytes()).sum()
+    }
+
+    pub(super) fn read(&self) -> io::Result<Vec<u8>> {
+        let mut bytes = vec![];
+        for location in &self.locations {
+            location.read(&self.file, &mut bytes)?;
+        }
+        Ok(bytes)
+    }
 }
 
 impl Journal {
@@ -137,9 +170,16 @@ impl Journal {
     /// Appends the entries of `session` to `bytes`. A damaged record keeps its wrong checksum.
     pub(super) fn read(&self, session: SessionId, bytes: &mut Vec<u8>) -> io::Result<()> {
         for location in self.sessions.get(&session).into_iter().flatten() {
-            self.read_entry(location, bytes)?;
+            location.read(self.entries.file(), bytes)?;
         }
         Ok(())
+    }
+
+    /// Returns the current entries of `session` without reading them, if it has any.
+    pub(super) fn entries_of(&self, session: SessionId) -> io::Result<Option<JournalEntries>> {
+        let Some(locations) = self.sessions.get(&session) else { return Ok(None) };
+        let file = self.entries.file().try_clone()?;
+        Ok(Some(JournalEntries { file, locations: locations.clone() }))
     }
 
     /// Allocates space for `count` further entries of `bytes` in total, beside the emergency space.
@@ -307,17 +347,8 @@ impl Journal {
         }
 
         let mut bytes = vec![];
-        self.read_entry(&Location { header, offset }, &mut bytes)?;
+        Location { header, offset }.read(self.entries.file(), &mut bytes)?;
         Ok(header.matches(&bytes[Header::BYTES..]))
-    }
-
-    fn read_entry(&self, location: &Location, bytes: &mut Vec<u8>) -> io::Result<()> {
-        location.header.encode(bytes);
-
-        let start = bytes.len();
-        bytes.resize(start + location.header.record_bytes as usize, 0);
-        let offset = location.offset + Header::BYTES as u64;
-        read_available(self.entries.file(), offset, &mut bytes[start..])
     }
 }
 

@@ -4,6 +4,7 @@
 //! background, `compaction` moves them to the `session_files`. Every `entry` has checksums, so damage
 //! is detected, and affects only the sessions whose records it hits. The `manifest` lists the files, so
 //! that a missing one is detected too. The `epoch_floor` lets sessions be restored on a full disk.
+//! The `history` of a session is a folder beside its file.
 //!
 //! An embedded single-file database (redb 4.6) could crash the process or silently drop acknowledged
 //! updates after one flipped bit.
@@ -14,6 +15,7 @@ mod entry;
 mod epoch_floor;
 #[cfg(test)]
 mod fault_tests;
+mod history;
 mod journal;
 mod layout_12;
 mod manifest;
@@ -23,18 +25,19 @@ mod reserved_file;
 mod rosters;
 mod session_files;
 mod sessions;
+mod snapshot;
 #[cfg(test)]
 mod upgrade_tests;
 
 use std::collections::BTreeSet;
-use std::fs::{DirBuilder, File, TryLockError};
+use std::fs::{File, TryLockError};
 use std::io::ErrorKind;
-use std::os::unix::fs::DirBuilderExt;
 use std::path::Path;
 use std::time::Duration;
 
 use disk::{Disk, storage_error};
 use entry::Replay;
+use history::{FolderHistory, SegmentFolder};
 use journal::Journal;
 use sessions::Sessions;
 use weir_policy::access::Tenant;
@@ -43,6 +46,7 @@ use weir_policy::ids::SessionId;
 use weir_policy::roster::{Roster, RosterChange};
 
 use crate::feed_log::FeedLog;
+use crate::history::History;
 use crate::layout::check_mark;
 use crate::local_feeds::LocalFeeds;
 use crate::{
@@ -135,13 +139,7 @@ impl FolderStorage {
             return Err(StorageError::new("the store path is a file; expected a folder"));
         }
 
-        // The folder contains user data and secrets, so only its owner may read it.
-        DirBuilder::new()
-            .recursive(true)
-            .mode(0o700)
-            .create(folder)
-            .and_then(|()| self.disk.sync_parent())
-            .map_err(StorageError::new)?;
+        self.disk.create_folder().map_err(StorageError::new)?;
         // A folder that is refused must stay as it is, without a lock file.
         if self.has_format_file {
             self.layout()?;
@@ -228,6 +226,11 @@ impl SessionLog for FolderStorage {
     fn read(&mut self, session: SessionId) -> Result<Option<StoredSession>, StorageError> {
         let replay = self.ensure_open()?.read(session).map_err(StorageError::new)?;
         Ok(replay.map(Replay::into_session))
+    }
+
+    fn history(&mut self, session: SessionId) -> Result<Box<dyn History>, StorageError> {
+        let current = self.ensure_open()?.snapshot(session).map_err(StorageError::new)?;
+        Ok(Box::new(FolderHistory { segments: SegmentFolder::new(&self.disk, session), current }))
     }
 
     fn roster(

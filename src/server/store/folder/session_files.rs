@@ -12,7 +12,9 @@ use serde::{Deserialize, Serialize};
 use weir_policy::ids::SessionId;
 
 use super::disk::{Disk, read_available};
-use super::entry::{CHECKSUM_BYTES, Header, Replay, checksum, verified};
+use super::entry::{CHECKSUM_BYTES, Header, checksum, verified};
+use super::history::SegmentFolder;
+use super::snapshot::Start;
 
 /// Size of the valid length at the start of a file, with its checksum.
 const PREFIX_BYTES: usize = 8 + CHECKSUM_BYTES;
@@ -87,11 +89,11 @@ impl SessionFiles {
         metadata.is_ok_and(|metadata| metadata.len() >= length)
     }
 
-    /// Replays the file of `session`, as far as it is intact. Returns `None` if there should be none.
-    pub(super) fn read(&self, session: SessionId) -> io::Result<Option<Replay>> {
+    /// Opens the file of `session`. Returns `None` if there should be none.
+    pub(super) fn open(&self, session: SessionId) -> io::Result<Option<Start>> {
         let mut expected = self.expected();
         let Some(file) = self.disk.open(&session.to_string())? else {
-            return Ok(expected.contains_key(&session).then(Replay::damaged));
+            return Ok(expected.contains_key(&session).then_some(Start::Lost));
         };
         let found = FileState::read(&file)?;
         let is_current =
@@ -99,15 +101,7 @@ impl SessionFiles {
         drop(expected);
 
         let length = found.map_or(file.metadata()?.len(), |found| found.length);
-        let mut entries = vec![0; (length as usize).saturating_sub(PREFIX_BYTES)];
-        read_available(&file, PREFIX_BYTES as u64, &mut entries)?;
-
-        let mut replay = Replay::default();
-        replay.apply(&entries);
-        if !is_current {
-            replay.mark_damaged();
-        }
-        Ok(Some(replay))
+        Ok(Some(Start::File { file, entries: PREFIX_BYTES as u64..length, is_current }))
     }
 
     /// Replaces the file of `session` by the entries that `read_entries` appends to its argument.
@@ -163,8 +157,9 @@ impl SessionFiles {
         Ok(())
     }
 
-    /// Removes the file of `session`, which is durable after the next sync of the folder.
+    /// Removes the file and the history of `session`, which is durable after the next sync of the folder.
     pub(super) fn remove(&self, session: SessionId) -> io::Result<()> {
+        SegmentFolder::new(&self.disk, session).remove()?;
         self.disk.remove(&session.to_string())?;
         self.expected().remove(&session);
         Ok(())

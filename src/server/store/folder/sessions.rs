@@ -8,16 +8,19 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::Arc;
 
+use weir_policy::history::Archive;
 use weir_policy::ids::SessionId;
 
 use super::compaction::Compaction;
 use super::disk::{Disk, is_full, storage_error};
 use super::entry::{Change, Entry, Replay};
 use super::epoch_floor::EpochFloor;
+use super::history::SegmentFolder;
 use super::journal::{Journal, lost_journal};
 use super::manifest::Manifest;
 use super::recovery::recover_journals;
 use super::session_files::SessionFiles;
+use super::snapshot::{Snapshot, Start};
 use crate::{StorageError, StorageWrite, StoredSession, WriteFailures};
 
 /// Size at which a journal is compacted. A compaction takes up to two syncs per session.
@@ -163,22 +166,26 @@ impl Sessions {
 
     /// Replays the entries of `session`. Returns `None` if it is missing.
     pub(super) fn read(&self, session: SessionId) -> io::Result<Option<Replay>> {
-        // The replay starts at the last checkpoint in the journals, or else at the file.
-        let (mut replay, first_journal) = match self.last_superseding(session) {
+        self.snapshot(session)?.as_ref().map(Snapshot::replay).transpose()
+    }
+
+    /// Locates the entries of `session`, without reading them. Returns `None` if it is missing.
+    pub(super) fn snapshot(&self, session: SessionId) -> io::Result<Option<Snapshot>> {
+        // The entries start at the last checkpoint in the journals, or else at the file.
+        let (start, first_journal) = match self.last_superseding(session) {
             Some((Change::Deletion, _)) => return Ok(None),
-            Some((_, journal_number)) => (Replay::default(), journal_number),
+            Some((_, journal_number)) => (Start::Empty, journal_number),
             None => {
-                let Some(replay) = self.read_file(session)? else { return Ok(None) };
-                (replay, 0)
+                let Some(start) = self.open_file(session)? else { return Ok(None) };
+                (start, 0)
             }
         };
 
+        let mut journals = vec![];
         for journal in self.journals().filter(|journal| journal.number() >= first_journal) {
-            let mut entries = vec![];
-            journal.read(session, &mut entries)?;
-            replay.apply(&entries);
+            journals.extend(journal.entries_of(session)?);
         }
-        Ok(Some(replay))
+        Ok(Some(Snapshot { start, journals }))
     }
 
     /// Starts the next epoch of all sessions with one sync, and returns them in ascending order. The next
@@ -234,8 +241,12 @@ impl Sessions {
         let mut failures = WriteFailures::new();
         let spare_bytes = self.make_room().map_err(|error| self.commit_error(error));
         let mut batch = CommitBatch { entries: vec![], bytes: 0, spare_bytes };
-        for (session, entries) in entries_by_session(writes) {
-            if let Err(error) = self.admit(entries, &mut batch) {
+        for (session, writes) in writes_by_session(writes) {
+            let archive = StorageWrite::last_archive(writes.iter().copied());
+            let archived =
+                archive.map_or(Ok(()), |archive| self.archive(session, &archive, &mut batch));
+            let entries = writes.into_iter().map(Entry::from_write).collect();
+            if let Err(error) = archived.and_then(|()| self.admit(entries, &mut batch)) {
                 failures.insert(session, error);
             }
         }
@@ -274,10 +285,10 @@ impl Sessions {
         self.compaction.journals().chain([&self.active])
     }
 
-    /// Replays the file of `session`. If that is missing although a journal continues it, it is damaged.
-    fn read_file(&self, session: SessionId) -> io::Result<Option<Replay>> {
+    /// Opens the file of `session`. If that is missing although a journal continues it, it is lost.
+    fn open_file(&self, session: SessionId) -> io::Result<Option<Start>> {
         let is_continued = self.journals().any(|journal| journal.first_change(session).is_some());
-        Ok(self.files.read(session)?.or_else(|| is_continued.then(Replay::damaged)))
+        Ok(self.files.open(session)?.or(is_continued.then_some(Start::Lost)))
     }
 
     /// Returns the last checkpoint or deletion of `session` in the journals, and its journal's number.
@@ -306,6 +317,29 @@ impl Sessions {
 
         let journaled: u64 = self.journals().map(Journal::bytes).sum();
         Ok(self.disk.available_bytes()?.saturating_sub(journaled))
+    }
+
+    /// Adds the stored log of `session` to its history, before a checkpoint replaces it.
+    fn archive(
+        &mut self,
+        session: SessionId,
+        archive: &Archive,
+        batch: &mut CommitBatch<'_>,
+    ) -> Result<(), StorageError> {
+        let current = self.snapshot(session).map_err(storage_error)?;
+        let bytes =
+            current.as_ref().filter(|_| archive.retention.is_on()).map_or(0, Snapshot::bytes);
+        let spare_bytes = batch.spare_bytes.clone()?;
+        if bytes > spare_bytes {
+            self.shortage = Some(format!(
+                "a history needs {bytes} bytes, and the disk has {spare_bytes} to spare"
+            ));
+            return Err(StorageError::Full);
+        }
+
+        let archived = SegmentFolder::new(&self.disk, session).archive(current.as_ref(), archive);
+        batch.spare_bytes = Ok(spare_bytes - bytes);
+        archived.map_err(|error| self.commit_error(error))
     }
 
     /// Adds the `entries` of one session to `batch`, if they can be stored.
@@ -410,14 +444,14 @@ impl Sessions {
 }
 
 /// Groups `writes` by session, without those that a later checkpoint or deletion makes obsolete.
-fn entries_by_session(writes: &[StorageWrite]) -> BTreeMap<SessionId, Vec<Entry<'_>>> {
-    let mut sessions = BTreeMap::<SessionId, Vec<Entry>>::new();
-    for entry in writes.iter().map(Entry::from_write) {
-        let entries = sessions.entry(entry.header.session).or_default();
-        if entry.header.change.supersedes() {
-            entries.clear();
+fn writes_by_session(writes: &[StorageWrite]) -> BTreeMap<SessionId, Vec<&StorageWrite>> {
+    let mut sessions = BTreeMap::<SessionId, Vec<&StorageWrite>>::new();
+    for write in writes {
+        let earlier = sessions.entry(write.session()).or_default();
+        if !matches!(write, StorageWrite::Updates { .. }) {
+            earlier.clear();
         }
-        entries.push(entry);
+        earlier.push(write);
     }
     sessions
 }

@@ -78,6 +78,7 @@ impl Journal {
                     epoch: 0,
                     version: SystemVersion(0),
                     record: feed.checkpoint(batch).to_bytes(),
+                    archive: None,
                 };
                 (0, checkpoint)
             }

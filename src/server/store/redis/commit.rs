@@ -5,9 +5,11 @@ use std::collections::BTreeMap;
 
 use ::redis::Cmd;
 use weir_policy::claim::{Claim, WriteId};
+use weir_policy::history::ArchivePlan;
 use weir_policy::ids::SessionId;
 
 use super::connection::Reply;
+use super::history::{read_log_bytes, read_segments};
 use super::listing::register;
 use super::records::{DeletionScope, Outcome, Write, WriteKind, delete_command};
 use super::{MAX_COMMANDS, RedisStorage};
@@ -45,6 +47,8 @@ impl RedisStorage {
         for (&session, session_writes) in &by_session {
             let prepared = match self.prepare(session, session_writes) {
                 Ok(prepared) => prepared,
+                // Every further session would wait for the same timeout.
+                Err(error) if error.is_partitioned() => return Err(fail(error)),
                 Err(error) => {
                     failures.insert(session, error);
                     continue;
@@ -132,7 +136,7 @@ impl RedisStorage {
         let mut records: Vec<&[u8]> = vec![];
         for write in writes {
             match write {
-                StorageWrite::Delete(_) => return Ok(self.prepare_deletion(session)),
+                StorageWrite::Delete(_) => return self.prepare_deletion(session),
                 StorageWrite::Checkpoint { epoch, record, .. } => {
                     // The first checkpoint of a new session claims it.
                     if *epoch == 0 {
@@ -149,10 +153,18 @@ impl RedisStorage {
             }
         }
 
+        let archive = match StorageWrite::last_archive(writes.iter().copied()) {
+            Some(archive) => {
+                let segments = read_segments(&mut self.connection, session)?;
+                archive.plan(&segments, read_log_bytes(&mut self.connection, session)?)
+            }
+            None => ArchivePlan::default(),
+        };
+
         let claim = self.claims.get_mut(&session).ok_or(StorageError::Fenced)?;
         let id = claim.begin_write(writes.iter().filter_map(|write| write.version()).max());
         let claim = claim.clone();
-        self.stage(&Write { session, owner, claim, id, kind, records })
+        self.stage(&Write { session, owner, claim, id, kind, records, archive })
     }
 
     /// Sends all parts of `write` but the last, and returns the commands that complete it.
@@ -175,13 +187,14 @@ impl RedisStorage {
         Ok(PreparedWrite { commands, id: Some(write.id), has_staged })
     }
 
-    fn prepare_deletion(&self, session: SessionId) -> PreparedWrite {
+    fn prepare_deletion(&mut self, session: SessionId) -> Result<PreparedWrite, StorageError> {
         let scope = if self.claims.contains_key(&session) {
             DeletionScope::Process(self.identity.owner())
         } else {
             DeletionScope::Node(self.identity.address)
         };
-        let command = delete_command(session, scope, self.time_to_live);
-        PreparedWrite { commands: vec![command], id: None, has_staged: false }
+        let segments = read_segments(&mut self.connection, session)?;
+        let command = delete_command(session, scope, self.time_to_live, &segments);
+        Ok(PreparedWrite { commands: vec![command], id: None, has_staged: false })
     }
 }

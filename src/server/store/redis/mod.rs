@@ -25,6 +25,7 @@ mod connection;
 mod copies;
 mod endpoint;
 mod feeds;
+mod history;
 mod identity;
 mod leases;
 mod listing;
@@ -53,6 +54,7 @@ use checks::{check_address_unused, check_format_known, check_no_earlier_node, ch
 use connection::{RedisConnection, parse_reply};
 pub use copies::check_folder as check_recovery_folder;
 use feeds::RedisFeeds;
+use history::RedisHistory;
 pub use identity::NodeIdentity;
 use leases::{DatedSecret, Nodes, Published, RedisLeases};
 use records::{DeletionScope, Outcome, SessionHash, delete_command, state_command};
@@ -67,6 +69,7 @@ use weir_policy::roster::{Roster, RosterChange};
 use weir_runtime::clock::Clock;
 
 use crate::feed_log::FeedLog;
+use crate::history::History;
 use crate::{
     AcquireOutcome, Cluster, Inventory, LeaseStore, SessionLog, SharedSecret, StorageError,
     StorageWrite, StoredSession, WriteFailures,
@@ -199,6 +202,10 @@ impl SessionLog for RedisStorage {
         self.read_unowned(session)
     }
 
+    fn history(&mut self, session: SessionId) -> Result<Box<dyn History>, StorageError> {
+        Ok(Box::new(RedisHistory { connection: self.connection.duplicate(), session }))
+    }
+
     fn roster(
         &mut self,
         tenant: &Tenant,
@@ -286,7 +293,7 @@ impl Cluster for RedisStorage {
     }
 
     fn delete_if_missing(&mut self, session: SessionId) -> Result<bool, StorageError> {
-        let command = delete_command(session, DeletionScope::Missing, self.time_to_live);
+        let command = delete_command(session, DeletionScope::Missing, self.time_to_live, &[]);
         Ok(Outcome::parse(self.connection.write(&command))?.is_applied())
     }
 

@@ -6,7 +6,8 @@ use super::RedisStorage;
 use super::acquire::Holder;
 use super::connection::parse_reply;
 use super::leases::Nodes;
-use super::records::{SessionHash, read_log_command, split_log, state_command};
+use super::records::{SessionHash, read_log_command, state_command};
+use crate::history::split_log;
 use crate::{StorageError, StoredSession};
 
 impl RedisStorage {
@@ -51,11 +52,11 @@ impl RedisStorage {
             has_more = parts_read < total_parts;
         }
 
-        let (checkpoint, updates) = split_log(&log);
+        let mut records = split_log(&log);
         Ok(Some(StoredSession {
             epoch,
-            checkpoint,
-            updates,
+            checkpoint: records.next().unwrap_or_default(),
+            updates: records.collect(),
             is_truncated: false,
             is_behind: hash.is_behind,
             is_takeover: false,

@@ -5,12 +5,15 @@
 //! | `weir:session:{ID}` | hash: the fields below |
 //! | `weir:session:{ID}:log` | list: the checkpoint and later updates, each after its length, cut into parts |
 //! | `weir:session:{ID}:WRITE` | list: the parts of a large write until its last one arrives; it expires |
+//! | `weir:session:{ID}:segments` | set: the names of the earlier logs that make up its history |
+//! | `weir:session:{ID}:segment:NAME` | list: such a log |
 //!
 //! | field | contents |
 //! |---|---|
 //! | `epoch`, `sequence`, `version`, `author`, `handovers` | those of [`StoredState`]; the last one in JSON |
 //! | `owner` | the address and run of a process, `deleted`, or nothing for a released or stopped session |
 //! | `parts` | the length that the log must have |
+//! | `bytes` | the size of the log |
 //! | `confirmations` | how often owners have confirmed the session |
 //! | `behind` | present if an owner has stopped the session, because durable versions are missing |
 //! | `was_missing` | present in the marker of a session that Redis lacked when it was deleted |
@@ -23,6 +26,7 @@ use std::time::Duration;
 
 use ::redis::{Cmd, cmd};
 use weir_policy::claim::{Claim, ProcessId, StoredState, WriteId};
+use weir_policy::history::{ArchivePlan, Segment};
 use weir_policy::ids::{SessionId, SystemVersion};
 
 use super::connection::{ROUND_TRIP_BYTES, Reply, parse_reply, script};
@@ -31,7 +35,7 @@ use super::scripts::{COMMIT, CONFIRM, DELETE, READ_LOG, STAGE, START_EPOCH, STAT
 use crate::StorageError;
 
 /// Maximum size of one part of a log, slightly less than what one round trip carries.
-const PART_BYTES: usize = ROUND_TRIP_BYTES - 4_096;
+pub(super) const PART_BYTES: usize = ROUND_TRIP_BYTES - 4_096;
 
 /// The hash of a session.
 #[derive(Debug, Clone)]
@@ -132,6 +136,7 @@ pub(crate) struct Write<'a> {
     pub id: WriteId,
     pub kind: WriteKind,
     pub records: Vec<&'a [u8]>,
+    pub archive: ArchivePlan,
 }
 
 impl Write<'_> {
@@ -162,12 +167,22 @@ impl Write<'_> {
             WriteKind::Append => "append",
         };
         let acknowledged = self.claim.acknowledged().map(|sequence| sequence.to_string());
-        let keys = [state_key(self.session), log_key(self.session), self.staging_key()];
+        let ArchivePlan { added, dropped } = &self.archive;
+        let mut keys = vec![state_key(self.session), log_key(self.session), self.staging_key()];
+        if added.is_some() || !dropped.is_empty() {
+            keys.push(segments_key(self.session));
+            keys.extend(
+                added.iter().chain(dropped).map(|&segment| segment_key(self.session, segment)),
+            );
+        }
+        let bytes: usize = self.records.iter().map(|record| size_of::<u64>() + record.len()).sum();
+
         let mut command = script(&COMMIT, &keys);
         command.arg(self.owner.to_string()).arg(self.claim.epoch());
         command.arg(self.id.sequence).arg(self.id.version.0);
         command.arg(kind).arg(acknowledged.unwrap_or_default());
         command.arg(staged_parts).arg(part);
+        command.arg(bytes).arg(u8::from(added.is_some()));
         // `None` adds no argument.
         command.arg(self.id.author.map(|process| process.0));
         Ok(command)
@@ -219,12 +234,16 @@ pub(crate) enum DeletionScope {
     Missing,
 }
 
+/// `segments` must be all that the session has, because a script must name the keys that it deletes.
 pub(crate) fn delete_command(
     session: SessionId,
     scope: DeletionScope,
     time_to_live: Duration,
+    segments: &[Segment],
 ) -> Cmd {
-    let mut command = session_script(&DELETE, session);
+    let mut keys = vec![state_key(session), log_key(session), segments_key(session)];
+    keys.extend(segments.iter().map(|&segment| segment_key(session, segment)));
+    let mut command = script(&DELETE, &keys);
     match scope {
         DeletionScope::Process(owner) => command.arg(owner.to_string()).arg(""),
         DeletionScope::Node(address) => command.arg("").arg(address.to_string()),
@@ -234,31 +253,23 @@ pub(crate) fn delete_command(
     command
 }
 
-/// Splits the concatenated parts of a log into its checkpoint and its updates. A damaged length
-/// gives a damaged record, which its checksum reveals.
-pub(crate) fn split_log(mut log: &[u8]) -> (Vec<u8>, Vec<Vec<u8>>) {
-    let mut records = std::iter::from_fn(|| {
-        let Some((length, rest)) = log.split_first_chunk() else {
-            // A length that is cut off becomes an empty record, which no reader accepts.
-            return (!std::mem::take(&mut log).is_empty()).then(Vec::new);
-        };
-        let length = u64::from_le_bytes(*length).min(rest.len() as u64);
-        let (record, rest) = rest.split_at(length as usize);
-        log = rest;
-        Some(record.to_vec())
-    });
-    (records.next().unwrap_or_default(), records.collect())
-}
-
 fn session_script(source: &str, session: SessionId) -> Cmd {
     script(source, &[state_key(session), log_key(session)])
 }
 
 /// The braces make Redis Cluster place a session's keys on one node.
-fn state_key(session: SessionId) -> String {
+pub(super) fn state_key(session: SessionId) -> String {
     format!("weir:session:{{{session}}}")
 }
 
-fn log_key(session: SessionId) -> String {
+pub(super) fn log_key(session: SessionId) -> String {
     format!("{}:log", state_key(session))
+}
+
+pub(super) fn segments_key(session: SessionId) -> String {
+    format!("{}:segments", state_key(session))
+}
+
+pub(super) fn segment_key(session: SessionId, segment: Segment) -> String {
+    format!("{}:segment:{segment}", state_key(session))
 }

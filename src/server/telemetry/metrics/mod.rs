@@ -118,6 +118,8 @@ impl Metrics {
             | Event::SolutionConfirmed { .. }
             | Event::QuorumMissed { .. }
             | Event::QuorumRecovered { .. }
+            | Event::AlarmsRaised { .. }
+            | Event::AlarmsActive { .. }
             | Event::ValidatorUnverified { .. }
             | Event::ValidatorsMissing { .. }
             | Event::AccessSuspended

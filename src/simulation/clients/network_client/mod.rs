@@ -4,13 +4,14 @@
 
 mod alarms;
 pub(crate) mod checks;
+mod history;
 mod readers;
 
 use std::cell::{Cell, RefCell};
 use std::time::Duration;
 
 use futures_util::FutureExt;
-use futures_util::future::join4;
+use futures_util::future::join5;
 use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 use weir_policy::ids::{SessionId, SystemVersion, UpdateKey, UpdateSource};
@@ -56,6 +57,7 @@ pub(crate) struct NetworkClient {
     pub name: String,
     pub costs: CostsPlan,
     pub opens_at: Duration,
+    pub has_history: bool,
     /// The network as it is when the session is opened.
     pub table: EdgeTable,
     pub prepare: Box<dyn Fn() -> PreparedSession>,
@@ -141,6 +143,7 @@ impl NetworkClient {
         }
         Box::pin(session.check_last_update()).await;
         Box::pin(session.check_alarms()).await;
+        Box::pin(session.check_history()).await;
         updates - remaining()
     }
 
@@ -162,11 +165,12 @@ impl NetworkSession<'_> {
         let limits = Watch { outputs: OutputSelection::Limited, dead_band: DEAD_BAND };
         let states = Reported::default();
         let values = Reported::default();
-        let reading = join4(
+        let reading = join5(
             Box::pin(self.watch(limits, &states, ChaCha8Rng::from_rng(rng))),
             Box::pin(self.watch(listed, &values, ChaCha8Rng::from_rng(rng))),
             Box::pin(self.query(ChaCha8Rng::from_rng(rng))),
             Box::pin(self.follow_alarms(ChaCha8Rng::from_rng(rng))),
+            Box::pin(self.read_past(self.client.has_history.then(|| ChaCha8Rng::from_rng(rng)))),
         );
 
         let sending = async {

@@ -67,7 +67,16 @@ impl Claims {
         let claim = self.owned.get_mut(&session).ok_or(StorageError::Fenced)?;
         let version = writes.iter().filter_map(|write| write.version()).max();
         let id = claim.begin_write(version);
-        Ok(Change::Write(Write { writer, claim: claim.clone(), id, version, checkpoint, updates }))
+        let archive = StorageWrite::last_archive(writes.iter().copied());
+        Ok(Change::Write(Box::new(Write {
+            writer,
+            claim: claim.clone(),
+            id,
+            version,
+            checkpoint,
+            archive,
+            updates,
+        })))
     }
 
     /// Interprets the `outcome` of a change that the replicas have.

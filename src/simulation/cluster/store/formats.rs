@@ -65,6 +65,7 @@ fn checkpoint_uses(feature: Feature, record: &SessionRecord) -> bool {
     match feature {
         Feature::Networks => network.is_some(),
         Feature::Alarms => record.stream.alarms != AlarmRules::default(),
+        Feature::History => record.stream.history.is_some(),
         Feature::Inputs => {
             record.stream.min_reporters.is_some() || network.is_some_and(Network::has_inputs)
         }
@@ -74,7 +75,7 @@ fn checkpoint_uses(feature: Feature, record: &SessionRecord) -> bool {
 fn update_uses(feature: Feature, update: &UpdateRecord) -> bool {
     match feature {
         Feature::Networks => update.delta.network_edits().is_some(),
-        Feature::Alarms => false,
+        Feature::Alarms | Feature::History => false,
         Feature::Inputs => {
             update.delta.input_edits().is_some()
                 || update.report.as_ref().is_some_and(|report| !report.inputs.is_empty())

@@ -18,6 +18,7 @@ mod damage;
 mod evidence;
 mod feeds;
 mod formats;
+mod history;
 mod leases;
 mod mounted;
 mod names;
@@ -395,6 +396,7 @@ mod tests {
                 epoch: 0,
                 version: Default::default(),
                 record: vec![0],
+                archive: None,
             },
             _ => {
                 StorageWrite::Updates { session, number, version: None, record: vec![number as u8] }

@@ -10,6 +10,7 @@ use weir_policy::roster::{Roster, RosterChange};
 use weir_runtime::clock::Clock;
 use weir_runtime::moment::Moment;
 use weir_store::feed_log::FeedLog;
+use weir_store::history::History;
 use weir_store::{
     AcquireOutcome, Cluster, Inventory, SessionLog, SharedSecret, StorageError, StorageWrite,
     StoredSession, WriteFailures, fail_all,
@@ -18,6 +19,7 @@ use weir_store::{
 use super::claims::Claims;
 use super::connections::Connection;
 use super::feeds::MountedFeeds;
+use super::history::MountedHistory;
 use super::replication::Undo;
 use super::sessions::Outcome;
 use super::{Commit, Contents, SessionEntry, Store, Writer, node_address};
@@ -224,6 +226,10 @@ impl SessionLog for MountedStore {
 
         contents.evidence.record_read(session, entry);
         Ok(Some(entry.to_stored(entry.state.epoch)))
+    }
+
+    fn history(&mut self, session: SessionId) -> Result<Box<dyn History>, StorageError> {
+        Ok(Box::new(MountedHistory { store: self.store.clone(), writer: self.writer, session }))
     }
 
     fn roster(

@@ -1,9 +1,11 @@
 //! The changes of one stored session. Each is the script of the same name in the Redis store.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use weir_policy::claim::{Claim, StoredState, WriteId};
 use weir_policy::durability::{epoch_of, epoch_start};
+use weir_policy::history::{Archive, ArchivePlan, Segment};
 use weir_policy::ids::{NodeId, SessionId, SystemVersion};
 use weir_runtime::seeded_bug::SeededBug;
 use weir_store::StoredSession;
@@ -18,6 +20,8 @@ pub(super) struct SessionEntry {
     pub checkpoint: Arc<Vec<u8>>,
     pub updates: Vec<Arc<Vec<u8>>>,
     pub is_behind: bool,
+    /// The records of each retained log.
+    pub segments: Arc<BTreeMap<Segment, Vec<Arc<Vec<u8>>>>>,
 
     // Only the checker reads these.
     /// The latest system version in the records.
@@ -26,11 +30,13 @@ pub(super) struct SessionEntry {
     pub last_update: SystemVersion,
     /// Whether an injected fault has corrupted one of the records.
     pub is_damaged: bool,
+    /// Whether such a record has become part of a segment.
+    pub has_damaged_segment: bool,
 }
 
 /// What one commit does to a session.
 pub(super) enum Change<'w> {
-    Write(Write<'w>),
+    Write(Box<Write<'w>>),
     Delete(DeletionScope),
 }
 
@@ -42,6 +48,7 @@ pub(super) struct Write<'w> {
     /// The latest system version in the records, if they have one.
     pub version: Option<SystemVersion>,
     pub checkpoint: Option<&'w [u8]>,
+    pub archive: Option<Archive>,
     pub updates: Vec<&'w [u8]>,
 }
 
@@ -65,6 +72,26 @@ pub(super) enum Outcome {
 impl SessionEntry {
     pub(super) fn owner(&self) -> Option<Writer> {
         self.state.owner.map(Writer::from)
+    }
+
+    /// Iterates over the checkpoint and the updates.
+    pub(super) fn records(&self) -> impl Iterator<Item = &Arc<Vec<u8>>> {
+        Some(&self.checkpoint).filter(|record| !record.is_empty()).into_iter().chain(&self.updates)
+    }
+
+    pub(super) fn log_bytes(&self) -> u64 {
+        self.records().map(|record| record.len() as u64).sum()
+    }
+
+    fn archive(&mut self, archive: &Archive) {
+        let listed = Vec::from_iter(self.segments.keys().copied());
+        let ArchivePlan { added, dropped } = archive.plan(&listed, self.log_bytes());
+        let log = Vec::from_iter(self.records().cloned());
+        self.has_damaged_segment |= self.is_damaged;
+
+        let segments = Arc::make_mut(&mut self.segments);
+        segments.retain(|segment, _| !dropped.contains(segment));
+        segments.extend(added.map(|segment| (segment, log)));
     }
 
     /// Returns the records, as a node reads them in `epoch`.
@@ -121,6 +148,9 @@ impl Contents {
         }
 
         let entry = self.sessions.entry(session).or_default();
+        if let Some(archive) = &write.archive {
+            entry.archive(archive);
+        }
         if let Some(checkpoint) = write.checkpoint {
             entry.checkpoint = Arc::new(checkpoint.to_vec());
             entry.updates.clear();

@@ -10,6 +10,7 @@ use rand::RngExt;
 use rand_chacha::ChaCha8Rng;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use weir_policy::history::{MIN_HISTORY_BYTES, Retention};
 use weir_policy::ids::{FeedName, FeedPosition, SessionName};
 use weir_policy::publish_interval::UpdateEvery;
 use weir_protocol::feeds::FeedCursor;
@@ -119,6 +120,10 @@ pub struct SessionPlan {
     /// With `script`: the name of a feed that the session follows.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub feed: Option<String>,
+    /// For a `network` with `costs`: the option `history`. The client then checks reads of the past, so it
+    /// must be at least the `time_limit`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub history: Option<ScenarioDuration>,
 }
 
 /// The steps of a client that reuses a name. Each is one of these, at random: an update, which may
@@ -341,7 +346,7 @@ impl SessionPlan {
     pub(crate) fn accepts_storms(&self) -> bool {
         self.script.is_empty()
             && self.reuse.is_none()
-            && !self.is_network()
+            && !self.has_own_client()
             && self.memory_faults.is_empty()
             && self.client.disconnects_at.is_none()
     }
@@ -385,6 +390,11 @@ impl SessionPlan {
 
     pub(crate) fn is_network(&self) -> bool {
         matches!(self.system, SystemPlan::Network { .. })
+    }
+
+    /// Returns whether the kind of its system decides what the session's client does.
+    pub(crate) fn has_own_client(&self) -> bool {
+        matches!(self.system, SystemPlan::Network { .. } | SystemPlan::History { .. })
     }
 
     /// Returns the session's solver options.
@@ -434,7 +444,7 @@ impl SessionPlan {
         let is_opened = self.reuse.is_some()
             || self.script.first().is_some_and(|step| step.action == Action::Open);
         let may_persist = is_opened || self.costs.is_some();
-        let persistent = (self.persistent && may_persist) || self.is_network();
+        let persistent = (self.persistent && may_persist) || self.has_own_client();
         let feed = self.feed.as_deref().and_then(FeedName::new);
         let cursor = |feed| FeedCursor { feed, position: FeedPosition(0), rejected: 0, gaps: 0 };
 
@@ -444,12 +454,18 @@ impl SessionPlan {
             time_budget: self.time_budget.map(|budget| budget.0),
             max_x_partial_entries: PartialXLimit::AtMost(4),
             update_every: self.update_every.map_or(UpdateEvery::Auto, UpdateEvery::Every),
-            live: self.costs.is_some() || self.agents.is_some() || is_opened || self.is_network(),
+            live: self.costs.is_some()
+                || self.agents.is_some()
+                || is_opened
+                || self.has_own_client(),
             name: SessionName::new(&self.name).filter(|_| is_opened || self.named),
             persistent,
             feeds: feed.into_iter().filter(|_| is_opened).map(cursor).collect(),
             cost_aggregation: self.agents.as_ref().and_then(AgentsPlan::aggregation),
             agent_time_to_live: self.agent_time_to_live(),
+            history: self
+                .history
+                .map(|period| Retention { duration: period.0, max_bytes: MIN_HISTORY_BYTES }),
             // The session must outlive a disconnect if the client reconnects. A persistent one does anyway.
             linger: self.client.reconnects_after.filter(|_| !persistent).map(|_| LINGER),
             ..defaults

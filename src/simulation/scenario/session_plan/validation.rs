@@ -1,9 +1,12 @@
 //! The requirements on the settings of one session. Those on its script are in `script_validation`.
 
+use std::time::Duration;
+
 use weir_policy::ids::SessionName;
 
 use super::{ClientPlan, CostsPlan, SessionPlan};
 use crate::scenario::error::ScenarioError;
+use crate::scenario::recorded_history::RecordedHistory;
 use crate::scenario::system_plan::SystemPlan;
 
 /// Maximum number of changes to `b` (`costs.costs`), and of changes to `A` (`costs.entries`), that
@@ -83,6 +86,55 @@ impl SessionPlan {
             return Ok(());
         };
         Err(ScenarioError::Network { session: self.name.clone(), requirement })
+    }
+
+    /// Checks that the last update of `history` becomes due within the run.
+    pub(crate) fn validate_replay_time(
+        &self,
+        history: &RecordedHistory,
+        time_limit: Duration,
+    ) -> Result<(), ScenarioError> {
+        let recorded = history.updates.last().map_or(Duration::ZERO, |(offset, _)| *offset);
+        let needed = self.client.opens_at.0 + recorded.div_f64(self.system.replay_speed());
+        (needed < time_limit)
+            .ok_or_else(|| ScenarioError::LongReplay { session: self.name.clone(), needed })
+    }
+
+    /// Checks the option `history`, and a session that replays one. `is_supported` is as for a network.
+    pub(crate) fn validate_history(
+        &self,
+        is_supported: bool,
+        time_limit: Duration,
+    ) -> Result<(), ScenarioError> {
+        let unmet =
+            |requirement| Err(ScenarioError::History { session: self.name.clone(), requirement });
+        if let Some(period) = self.history {
+            if !self.is_network() || self.costs.is_none() {
+                return unmet("a `network` with `costs`");
+            } else if period.0 < time_limit {
+                return unmet("a period of at least the `time_limit`");
+            }
+        }
+
+        let SystemPlan::History { speed, .. } = self.system else { return Ok(()) };
+        let has_other_client = self.costs.is_some()
+            || self.agents.is_some()
+            || self.reuse.is_some()
+            || !self.script.is_empty()
+            || !self.memory_faults.is_empty()
+            || self.client
+                != ClientPlan { opens_at: self.client.opens_at, ..ClientPlan::default() };
+        if !speed.is_none_or(|speed| (1e-3..=1e9).contains(&speed)) {
+            unmet("a `speed` from 0.001 to 1e9")
+        } else if has_other_client {
+            unmet(
+                "a session without `client`, `costs`, `agents`, `reuse`, `script` and `memory_faults`",
+            )
+        } else if !is_supported {
+            unmet(SYNC_REQUIREMENT)
+        } else {
+            Ok(())
+        }
     }
 
     /// Checks that a session with `reuse` has only the settings that its client follows.

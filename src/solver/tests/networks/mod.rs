@@ -2,10 +2,12 @@
 
 mod bounds;
 mod definition;
+mod explanation;
 mod general;
 mod ground;
 mod high_degree;
 mod inputs;
+mod screening;
 mod structure;
 mod what_if;
 

@@ -5,6 +5,8 @@ mod alarms;
 mod backup;
 mod damage;
 mod full_disk;
+mod history;
+mod live_options;
 mod names;
 mod persistence;
 mod session_status;

@@ -232,6 +232,7 @@ fn rewrite(session: SessionId, stored: &StoredSession) -> Vec<StorageWrite> {
         epoch: 1,
         version: SystemVersion(0),
         record: stored.checkpoint.clone(),
+        archive: None,
     }];
     for (number, record) in (1..).zip(&stored.updates) {
         writes.push(StorageWrite::Updates {

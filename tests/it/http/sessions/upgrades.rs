@@ -112,7 +112,13 @@ fn folder_that_is_recreated_while_in_use_is_marked_again() {
     fs::create_dir(&folder).unwrap();
     let session = SessionId::from_bits(1);
     let record = vec![1];
-    let write = StorageWrite::Checkpoint { session, epoch: 0, version: SystemVersion(0), record };
+    let write = StorageWrite::Checkpoint {
+        session,
+        epoch: 0,
+        version: SystemVersion(0),
+        record,
+        archive: None,
+    };
     storage.commit(&[write]).unwrap();
     assert!(folder.path().join("format").exists());
 }
@@ -123,7 +129,13 @@ fn feed_journal_of_another_format_is_not_deleted() {
     let journal = || FolderStorage::open(&folder.path().join("feeds")).unwrap();
     let session = SessionId::from_bits(1);
     let record = future_record();
-    let write = StorageWrite::Checkpoint { session, epoch: 0, version: SystemVersion(0), record };
+    let write = StorageWrite::Checkpoint {
+        session,
+        epoch: 0,
+        version: SystemVersion(0),
+        record,
+        archive: None,
+    };
     journal().commit(&[write]).unwrap();
     let mut feeds = FolderStorage::open(folder.path())
         .unwrap()

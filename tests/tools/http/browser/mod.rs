@@ -416,3 +416,21 @@ fn start_page_lists_doubtful_inputs_and_edits_only_own_values() {
     assert_eq!(observed["weight"], 2);
     assert_eq!(observed["edgeButtons"], json!([2, 0]));
 }
+
+/// Runs one of the checks in `start_page_alarms.mjs`.
+fn check_alarms(check: &str) {
+    let observed = run_script("start_page_alarms.mjs", &[env!("CARGO_BIN_EXE_weir"), check]);
+    for problems in ["errors", "violations", "overflows"] {
+        assert_eq!(observed[problems], json!([]), "{problems}");
+    }
+}
+
+#[test]
+fn start_page_shows_the_causes_of_an_alarm_and_goes_back_in_time() {
+    check_alarms("history");
+}
+
+#[test]
+fn start_page_shows_no_past_without_a_history_or_to_a_signed_link() {
+    check_alarms("present");
+}

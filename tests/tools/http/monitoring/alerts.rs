@@ -2,12 +2,13 @@
 
 use std::net::TcpListener;
 
-use serde_json::Value;
+use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use super::start_service;
 use crate::http::swarm::node::SHORT_LEASE;
 use crate::http::swarm::validators::ValidatorDir;
+use crate::support::http::alarms::{open_lines, switch};
 use crate::support::http::client::post_json;
 use crate::support::http::curl::curl;
 use crate::support::http::monitoring::{ADD_ONE, Scrape, await_metric, open, start};
@@ -85,6 +86,23 @@ fn worker_panic_is_reported_at_once_for_five_minutes() {
     let time = |field: &str| alert[field].as_str().unwrap().parse::<jiff::Timestamp>().unwrap();
     assert_eq!(time("endsAt").duration_since(time("startsAt")).as_secs(), 300);
     assert!(time("updatedAt").duration_since(time("startsAt")).as_secs() < 30, "{alert}");
+}
+
+#[test]
+fn violated_limit_is_an_alert_until_the_output_is_within_it() {
+    let alertmanager = Alertmanager::start();
+    let server = start(&alertmanager.flag(), &[SHORT_INTERVAL]);
+    let session = open_lines(server.address, json!({}));
+    let mut trip = switch("L1", 0.0);
+    trip["source_node"] = json!("rtu-4");
+    session.apply("/costs", trip);
+
+    let alert = alertmanager.await_one("limit_violated");
+    assert_eq!([&alert["labels"]["session"], &alert["labels"]["output"]], ["grid", "L2"]);
+    assert_eq!([&alert["annotations"]["alarm"], &alert["annotations"]["source"]], ["1", "rtu-4"]);
+
+    session.apply("/costs", switch("L1", 10.0));
+    alertmanager.await_resolution("limit_violated");
 }
 
 fn check_panics_are_one_alert(count: usize) {

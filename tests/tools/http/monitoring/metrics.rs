@@ -6,8 +6,10 @@ use serde_json::{Value, json};
 
 use super::{check_with_promtool, send_lines};
 use crate::support::http::access::problem_code;
+use crate::support::http::alarms::two_lines;
 use crate::support::http::client::{get, post_json};
 use crate::support::http::monitoring::{Scrape, await_metric, open, start};
+use crate::support::http::networks::Session;
 use crate::support::http::websocket::client::Socket;
 
 /// Returns update `number` of a series in which some are retries and some are invalid.
@@ -66,4 +68,16 @@ fn counters_equal_the_acknowledgements_of_100_000_updates_over_every_transport()
     assert_eq!(scrape.sum(requests), 200.0 + 1.0 + 90.0);
     assert_eq!(scrape.sum("weir_oldest_unsettled_update_age_seconds"), 0.0);
     check_with_promtool(&get(address, "/metrics").text());
+}
+
+#[test]
+fn promtool_accepts_the_outputs_of_a_session_with_any_name() {
+    let server = start("", &[]);
+    let mut system = two_lines(json!({}));
+    system["edges"]["name"][0] = json!("a \"b\" \\ {c}");
+    Session::open(server.address, &system);
+
+    let text = get(server.address, "/api/v1/sessions/grid/metrics").text();
+    assert_eq!(text.lines().filter(|line| line.starts_with("weir_output_value{")).count(), 2);
+    check_with_promtool(&text);
 }

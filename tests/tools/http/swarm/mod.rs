@@ -10,6 +10,7 @@ mod failover;
 mod faults;
 mod feeds;
 mod growth;
+mod history;
 mod inputs;
 mod interruptions;
 mod limited_keys;

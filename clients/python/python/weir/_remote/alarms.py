@@ -108,7 +108,7 @@ class Alarm:
 
 
 class AlarmsMissed(WeirError):
-    """The session has dropped some of the requested alarms, because it retains only its latest 10,000.
+    """The session has dropped some of the requested alarms, because it retains only its latest ones.
 
     Read the outputs to learn their current states.
 

@@ -68,12 +68,13 @@ pub(crate) fn check_permission(access: &Access, parsed: ParsedUpdate) -> ParsedU
 
 /// Splits a client's update into its target, what is sent there, and what its acknowledgement needs.
 pub(super) fn split_update(update: CostUpdate) -> (Target, SourcedUpdate, Receipt) {
-    let CostUpdate { target, delta, report, source, propagation, receipt } = update;
+    let CostUpdate { target, delta, report, source, sender, propagation, receipt } = update;
     let content = match report {
         Some(report) => UpdateContent::Report(report),
         None => UpdateContent::Edits(Arc::new(delta)),
     };
-    let update = SourcedUpdate { propagation, ..SourcedUpdate::from_content(content, source) };
+    let update =
+        SourcedUpdate { sender, propagation, ..SourcedUpdate::from_content(content, source) };
     (target, update, receipt)
 }
 

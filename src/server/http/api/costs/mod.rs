@@ -22,8 +22,8 @@ use weir_policy::durability::epoch_of;
 use weir_policy::ids::{SessionName, SystemVersion};
 use weir_policy::request_memory::Reservation;
 use weir_protocol::costs::{
-    CostBody, CostOutcome, CostRequest, CostResponse, CostStreamLine, CostUpdate, ParsedUpdate,
-    Receipt, UpdateBody, write_acknowledgement, write_acknowledgements,
+    CostBody, CostOutcome, CostRequest, CostResponse, CostStreamLine, CostUpdate, IDEMPOTENCY_KEY,
+    ParsedUpdate, Receipt, UpdateBody, write_acknowledgement, write_acknowledgements,
 };
 use weir_protocol::json::MAX_ERRORS;
 use weir_protocol::problem::warning::Warning;
@@ -48,7 +48,7 @@ use crate::error::HttpProblem;
 use crate::openapi::{Operation, Tag};
 use crate::request::body::{BodyKind, content_format};
 use crate::request::negotiation::negotiate;
-use crate::request::params::{IDEMPOTENCY_KEY, parse_session_name};
+use crate::request::params::parse_session_name;
 use crate::request::raw::{BYTES_PER_ERROR, estimate_npz_update_bytes};
 
 /// Memory for the outcome of one update and its text, apart from its errors and warnings.
@@ -157,7 +157,7 @@ pub(crate) async fn handle_updates(
     if params.write.wait.is_some() {
         access.node.require(Permission::Read)?;
     }
-    let access = access.at_least(params.write.at_least);
+    let access = access.at_least(params.write.at_least).with_sender(params.write.sender.clone());
 
     let (kind, encoding) = content_format(&request, params.syntax.body_kinds())?;
     if kind == BodyKind::Numpy {

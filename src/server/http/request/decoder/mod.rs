@@ -85,7 +85,7 @@ impl DecoderPools {
 }
 
 /// Reads and decodes the request bodies of one caller, within its share of the [`DecoderPools`].
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub struct RequestDecoder {
     pools: Arc<DecoderPools>,
     node: Node,
@@ -297,6 +297,27 @@ impl RequestDecoder {
         let (decoded, _) =
             self.decode_with((), |_| Ok(text), move |text| estimate_bytes(text), prepare).await?;
         Ok(decoded)
+    }
+
+    /// Works like [`decode_message`](Self::decode_message), for lines of a body that `meter` has read. Hold
+    /// the reservation as long as the result.
+    ///
+    /// # Errors
+    /// Also fails if `decode` does.
+    pub(crate) async fn decode_lines<T: Send + 'static>(
+        &self,
+        meter: BodyMeter,
+        text: Vec<u8>,
+        estimate_bytes: fn(&[u8]) -> u64,
+        decode: impl FnOnce(&[u8]) -> Result<T, Problem> + Send + 'static,
+    ) -> Result<(T, Reservation), Problem> {
+        self.decode_with(
+            meter,
+            |_| Ok(text),
+            move |text| estimate_bytes(text),
+            move |text| decode(&text),
+        )
+        .await
     }
 
     /// Runs `decode` on the blocking pool, for a message that is too large to decode inline.

@@ -52,11 +52,13 @@ use weir_runtime::moment::Moment;
 use weir_runtime::seeded_bug::SeededBug;
 use weir_session::messages::PersistDone;
 use weir_session::write_queue::WriteQueue;
+use weir_store::history::History;
 use weir_store::{Cluster, Inventory, SessionLog, StorageError};
 
 use crate::actors::lease::Lease;
 use crate::messages::{
-    ListAllStored, ListPersistent, ListRosters, RequireFormat, SessionDeparted, SyncRoster,
+    ListAllStored, ListPersistent, ListRosters, OpenHistory, RequireFormat, SessionDeparted,
+    SyncRoster,
 };
 use crate::name_registry::Names;
 use crate::store_health::StoreHealth;
@@ -242,6 +244,14 @@ impl Handler<RequireFormat> for SessionStore {
         let required = self.storage.require_format(format);
         self.store_activity.end();
         required.inspect(|&required| self.health.set_required_format(required))
+    }
+}
+
+impl Handler<OpenHistory> for SessionStore {
+    type Result = Result<Box<dyn History>, StorageError>;
+
+    fn handle(&mut self, OpenHistory(session): OpenHistory, _: &mut Self::Context) -> Self::Result {
+        self.storage.history(session)
     }
 }
 

@@ -1,10 +1,12 @@
 //! Staging: the queued writes of sessions are encoded and become pending, or are answered at once.
 
 use weir_policy::durability;
+use weir_policy::history::{Archive, SegmentEnd};
 use weir_policy::ids::SessionId;
 use weir_protocol::storage::record::{
     CloseMarker, LoggedUpdates, SessionRecord, close_marker_to_bytes, updates_to_bytes,
 };
+use weir_protocol::values::timestamp::Timestamp;
 use weir_session::messages::{Persist, StoreWrite};
 use weir_store::{StorageError, StorageWrite};
 
@@ -41,7 +43,7 @@ impl SessionStore {
             StoreWrite::Checkpoint(record) => {
                 self.sticky_errors.remove(&session);
                 self.unwritten.expect(session);
-                encode_checkpoint(session, &record)
+                encode_checkpoint(session, ticket, &record, self.environment.clock.wall())
             }
             StoreWrite::Close(marker) => {
                 let marker = encode_close_marker(session, marker);
@@ -66,13 +68,26 @@ impl SessionStore {
     }
 }
 
-fn encode_checkpoint(session: SessionId, record: &SessionRecord) -> StorageWrite {
+fn encode_checkpoint(
+    session: SessionId,
+    ticket: u64,
+    record: &SessionRecord,
+    now: Timestamp,
+) -> StorageWrite {
     let version = record.checkpoint.version;
+    let microseconds = |time: Timestamp| time.unix_microseconds.max(0).cast_unsigned();
+    let time = microseconds(record.history.as_ref().map_or(now, |history| history.provenance.time));
+    let end = SegmentEnd { version, ticket, time };
     StorageWrite::Checkpoint {
         session,
         epoch: durability::epoch_of(version.0),
         version,
         record: record.to_bytes(),
+        archive: record.stream.history.map(|retention| Archive {
+            end,
+            retention,
+            now: microseconds(now),
+        }),
     }
 }
 

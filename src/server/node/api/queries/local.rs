@@ -125,6 +125,11 @@ impl Node {
             return Err(if is_retry { NodeError::InDoubt } else { rejection });
         }
 
+        if let Some(key_name) = self.caller.key_name() {
+            for update in &mut updates {
+                update.key_name = Some(Arc::clone(key_name));
+            }
+        }
         let span =
             self.origin.as_ref().and_then(|origin| origin.span).filter(|_| !updates.is_empty());
         handle.apply_updates(updates, span).await

@@ -5,6 +5,7 @@
 mod deletion;
 mod local;
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use weir_policy::ids::{SessionId, SessionName, SystemVersion};
@@ -163,8 +164,15 @@ impl Node {
     pub async fn apply_updates(
         &self,
         session: SessionId,
-        updates: Vec<SourcedUpdate>,
+        mut updates: Vec<SourcedUpdate>,
     ) -> Result<UpdateVerdicts, NodeError> {
+        if let Some(sender) = &self.sender {
+            let has_no_name = |update: &&mut SourcedUpdate| update.sender_name().is_none();
+            updates
+                .iter_mut()
+                .filter(has_no_name)
+                .for_each(|update| update.sender = Some(Arc::clone(sender)));
+        }
         self.use_features_in_session(session, &updates)
             .await
             .map_err(|error| self.redact(error))?;

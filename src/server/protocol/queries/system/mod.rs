@@ -12,6 +12,7 @@ use serde_json::{Value, json};
 use weir_formats::numpy;
 use weir_policy::ids::SystemVersion;
 use weir_policy::request_memory::{MemoryError, Reservation};
+use weir_policy::stored_bytes::checkpoint_bytes;
 use weir_solver::advanced::{LinearSystem, Rows};
 use weir_solver::{CsrMatrix, Network};
 
@@ -75,6 +76,11 @@ pub struct CsrArraysResponse {
 }
 
 impl SystemSnapshot {
+    pub fn memory_bytes(&self) -> u64 {
+        checkpoint_bytes(self.b.len(), self.matrix.nnz())
+            + self.network.as_ref().map_or(0, Network::memory_bytes)
+    }
+
     /// Returns the system as a request gives it, for [`json_chunks`](Self::json_chunks). It has its own
     /// values without the inputs, and with edges, `b` is the injection. O(nnz).
     #[must_use]

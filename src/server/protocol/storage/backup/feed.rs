@@ -10,8 +10,8 @@ use weir_solver::Update;
 
 use super::error::BackupError;
 use super::file::ItemKind;
-use super::update::{Request, to_request};
 use crate::costs::read_line;
+use crate::costs::request::{Request, to_request};
 use crate::json::to_reserved_vec;
 use crate::storage::record::{feed_update_from_bytes, feed_update_to_bytes};
 

@@ -16,9 +16,8 @@ mod history;
 mod members;
 mod network;
 mod options;
-mod rounding;
+pub(crate) mod rounding;
 mod session;
-mod update;
 
 pub use agent_keys::{BackupRoster, decode_roster};
 pub use error::BackupError;

@@ -6,6 +6,7 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
+use weir_policy::history::Retention;
 use weir_policy::publish_interval::UpdateEvery;
 use weir_solver::Options;
 use weir_solver::advanced::PartialXLimit;
@@ -51,11 +52,36 @@ pub(crate) struct BackupOptions {
     alarm_dead_band: f64,
     #[serde(default, skip_serializing_if = "is_default")]
     alarm_delay_ms: u64,
+    /// A backup has only the option, and not the history itself.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    history: Option<BackupRetention>,
     swarm_enabled: bool,
     swarm_agreement: Option<f64>,
     verification_enabled: bool,
     /// `None` means the default.
     verification_interval: Option<NonZeroU64>,
+}
+
+#[derive(Clone, Copy, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct BackupRetention {
+    duration_ms: u64,
+    max_bytes: u64,
+}
+
+impl BackupRetention {
+    fn new(Retention { duration, max_bytes }: Retention) -> Self {
+        Self { duration_ms: whole_milliseconds(duration), max_bytes }
+    }
+
+    fn decode(self) -> Result<Retention, BackupError> {
+        let retention = Retention {
+            duration: Duration::from_millis(self.duration_ms),
+            max_bytes: self.max_bytes,
+        };
+        retention.is_valid().ok_or_else(|| BackupError::invalid("`history` is out of range"))?;
+        Ok(retention)
+    }
 }
 
 impl BackupOptions {
@@ -89,6 +115,7 @@ impl BackupOptions {
             alarm_versions: stream.alarms.versions,
             alarm_dead_band: stream.alarms.dead_band,
             alarm_delay_ms: whole_milliseconds(stream.alarms.delay),
+            history: stream.history.filter(|retention| retention.is_on()).map(BackupRetention::new),
             swarm_enabled: stream.swarm_enabled,
             swarm_agreement: stream.swarm_agreement,
             verification_enabled: stream.verification_enabled,
@@ -138,6 +165,7 @@ impl BackupOptions {
                 dead_band: self.alarm_dead_band,
                 delay: Duration::from_millis(self.alarm_delay_ms),
             },
+            history: self.history.map(BackupRetention::decode).transpose()?,
             swarm_enabled: self.swarm_enabled,
             swarm_agreement: self.swarm_agreement,
             verification_enabled: self.verification_enabled,

@@ -9,7 +9,7 @@ use super::error::BackupError;
 /// A table with one row per entry.
 #[derive(Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(super) struct BackupRounding {
+pub(crate) struct BackupRounding {
     rows: Vec<u32>,
     cols: Vec<u32>,
     lost: Vec<f64>,
@@ -17,7 +17,7 @@ pub(super) struct BackupRounding {
 }
 
 impl BackupRounding {
-    pub(super) fn new(rounding: &RoundingErrors) -> Self {
+    pub(crate) fn new(rounding: &RoundingErrors) -> Self {
         Self {
             rows: rounding.iter().map(|((row, _), _)| row).collect(),
             cols: rounding.iter().map(|((_, col), _)| col).collect(),
@@ -26,11 +26,11 @@ impl BackupRounding {
         }
     }
 
-    pub(super) fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.rows.is_empty()
     }
 
-    pub(super) fn decode(self) -> Result<RoundingErrors, BackupError> {
+    pub(crate) fn decode(self) -> Result<RoundingErrors, BackupError> {
         let Self { rows, cols, lost, initial } = self;
         if [cols.len(), lost.len(), initial.len()] != [rows.len(); 3] {
             return Err(BackupError::invalid("the lists of `rounding_errors` differ in length"));

@@ -193,6 +193,7 @@ impl BackupSession {
             epochs: EpochHistory::default(),
             checkpoint,
             alarms: self.alarms.map(BackupAlarms::decode).unwrap_or_default(),
+            history: None,
         })
     }
 }

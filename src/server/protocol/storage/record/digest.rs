@@ -42,6 +42,8 @@ pub fn request_digest(solver: &Solver, stream: &StreamOptions) -> u128 {
 
     input.add_tagged("min_reporters", stream.min_reporters.map(u32::from));
     input.add_tagged("alarms", Some(stream.alarms).filter(|rules| !is_default(rules)));
+    input.add_tagged("history", stream.history.map(|retention| retention.duration));
+    input.add_tagged("history_bytes", stream.history.map(|retention| retention.max_bytes));
 
     let digest = blake3::hash(input.as_bytes());
     u128::from_le_bytes(std::array::from_fn(|byte| digest.as_bytes()[byte]))
@@ -90,6 +92,7 @@ fn add_stream_options(input: &mut DigestInput, stream: &StreamOptions) {
         agent_time_to_live: _,
         min_reporters: _,
         alarms: _,
+        history: _,
         swarm_enabled,
         swarm_agreement,
         verification_enabled,

@@ -27,6 +27,7 @@ mod earlier;
 mod edits;
 mod envelope;
 mod feeds;
+mod history;
 mod inputs;
 mod keys;
 mod network;
@@ -61,6 +62,7 @@ use weir_solver::advanced::{RoundingErrors, SolverExt};
 use weir_solver::{CsrMatrix, Network, Options, Solver, Update};
 
 use crate::alarms::AlarmLog;
+use crate::history::Provenance;
 use crate::stream::options::StreamOptions;
 use crate::values::timestamp::Timestamp;
 
@@ -83,6 +85,20 @@ pub struct SessionRecord {
     pub epochs: EpochHistory,
     pub checkpoint: Checkpoint,
     pub alarms: AlarmLog,
+    /// Present if the session has a history, and the record is for the store.
+    pub history: Option<CheckpointHistory>,
+}
+
+/// What connects a checkpoint to the log before it.
+#[derive(Debug, Clone, PartialEq)]
+pub struct CheckpointHistory {
+    /// That of the checkpoint's version.
+    pub provenance: Provenance,
+    /// The version with which the checkpoint's epoch has started, unless it is the first epoch.
+    pub restored_from: Option<SystemVersion>,
+    /// The latest updates that the checkpoint includes. The log before it may lack any of them, because
+    /// their write has failed or was superseded.
+    pub unlogged: Vec<UpdateRecord>,
 }
 
 impl SessionRecord {
@@ -151,6 +167,8 @@ pub struct UpdateRecord {
     pub sent_digest: Option<u64>,
     /// When a client has edited inputs, in microseconds since the Unix epoch, if `delta` does that.
     pub inputs_edited_at: Option<i64>,
+    /// Present if the session has a history.
+    pub provenance: Option<Box<Provenance>>,
     /// The system version that the update produced.
     pub version: SystemVersion,
 }

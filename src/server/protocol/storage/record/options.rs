@@ -11,6 +11,7 @@ use weir_solver::advanced::PartialXLimit;
 use super::RecordError;
 use super::alarms::StoredAlarmRules;
 use super::feeds::StoredCursor;
+use super::history::StoredRetention;
 use super::values::{Array, Nanoseconds, parse_name};
 use crate::stream::follow::Follow;
 use crate::stream::options::StreamOptions;
@@ -52,6 +53,8 @@ pub(super) struct StoredStreamOptions<'a> {
     min_reporters: Option<u16>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     alarms: Option<StoredAlarmRules>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    history: Option<StoredRetention>,
     swarm_enabled: bool,
     swarm_agreement: Option<f64>,
     verification_enabled: bool,
@@ -142,6 +145,7 @@ impl<'a> StoredStreamOptions<'a> {
             agent_time_to_live,
             min_reporters,
             alarms,
+            history,
             swarm_enabled,
             swarm_agreement,
             verification_enabled,
@@ -170,6 +174,7 @@ impl<'a> StoredStreamOptions<'a> {
             agent_time_to_live: agent_time_to_live.map(Into::into),
             min_reporters,
             alarms: StoredAlarmRules::new(alarms),
+            history: history.map(StoredRetention::new),
             swarm_enabled,
             swarm_agreement,
             verification_enabled,
@@ -197,6 +202,7 @@ impl<'a> StoredStreamOptions<'a> {
             agent_time_to_live: self.agent_time_to_live.map(Into::into),
             min_reporters: self.min_reporters,
             alarms: self.alarms.map(StoredAlarmRules::decode).unwrap_or_default(),
+            history: self.history.map(StoredRetention::decode),
             swarm_enabled: self.swarm_enabled,
             swarm_agreement: self.swarm_agreement,
             verification_enabled: self.verification_enabled,

@@ -62,6 +62,7 @@ pub(super) fn session() -> SessionRecord {
             reports: reports(),
         },
         alarms: Default::default(),
+        history: None,
     }
 }
 
@@ -99,6 +100,7 @@ pub(super) fn stream_options() -> StreamOptions {
         agent_time_to_live: Some(Duration::from_secs(5)),
         min_reporters: None,
         alarms: Default::default(),
+        history: None,
         swarm_enabled: true,
         swarm_agreement: Some(0.95),
         verification_enabled: false,
@@ -219,6 +221,7 @@ pub(super) fn updates() -> Vec<UpdateRecord> {
     let record = |update, source, report: Option<CostReport>| UpdateRecord {
         sent_digest: None,
         inputs_edited_at: None,
+        provenance: None,
         delta: Arc::new(update),
         translated: None,
         report: report.map(Box::new),

@@ -14,6 +14,7 @@ use super::envelope::{
     Header, Identity, KIND_SESSION, decode_record, encode_record, has_earlier_format,
     intact_identity,
 };
+use super::history::StoredHistory;
 use super::keys::StoredKeys;
 use super::network::StoredNetwork;
 use super::options::{StoredOptions, StoredStreamOptions};
@@ -35,6 +36,8 @@ struct StoredSession<'a> {
     checkpoint: StoredCheckpoint<'a>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     alarms: Option<StoredAlarmLog<'a>>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    history: Option<StoredHistory<'a>>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -76,6 +79,7 @@ impl SessionRecord {
             epochs,
             checkpoint,
             alarms,
+            history,
         } = self;
         let name = stream.name.as_ref().map(SessionName::as_str);
         let identity = Some(Identity::new(*session, tenant.as_str(), name));
@@ -93,6 +97,7 @@ impl SessionRecord {
             epochs: StoredEpochs::new(epochs),
             checkpoint: StoredCheckpoint::new(checkpoint, network.as_ref()),
             alarms: StoredAlarmLog::new(alarms),
+            history: history.as_ref().map(StoredHistory::new),
         };
 
         let size_hint = 12 * checkpoint.matrix.nnz() + 20 * checkpoint.b.len() + 2_048;
@@ -125,6 +130,7 @@ impl SessionRecord {
             epochs: stored.epochs.decode(),
             checkpoint: stored.checkpoint.decode()?,
             alarms: stored.alarms.map(StoredAlarmLog::decode).transpose()?.unwrap_or_default(),
+            history: stored.history.map(StoredHistory::decode).transpose()?,
         })
     }
 

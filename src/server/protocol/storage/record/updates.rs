@@ -13,6 +13,7 @@ use super::alarms::StoredNewAlarms;
 use super::edits::{StoredAssignments, StoredEdits};
 use super::envelope::{Header, KIND_UPDATES, decode_record, encode_record, has_earlier_format};
 use super::feeds::StoredCursor;
+use super::history::StoredProvenance;
 use super::network_edits::StoredNetworkEdits;
 use super::report::{StoredReport, StoredSilence};
 use super::{RecordError, UpdateRecord, earlier};
@@ -62,6 +63,8 @@ pub(super) struct StoredUpdate<'a> {
     sent_digest: Option<u64>,
     #[serde(skip_serializing_if = "Option::is_none")]
     inputs_edited_at: Option<i64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    provenance: Option<StoredProvenance<'a>>,
 }
 
 /// It has either a `sequence` or an `id`.
@@ -127,10 +130,11 @@ impl<'a> StoredUpdate<'a> {
             silence: None,
             sent_digest: None,
             inputs_edited_at: None,
+            provenance: None,
         }
     }
 
-    fn from_record(record: &'a UpdateRecord) -> Self {
+    pub(super) fn from_record(record: &'a UpdateRecord) -> Self {
         let UpdateRecord {
             delta,
             translated: _,
@@ -138,12 +142,14 @@ impl<'a> StoredUpdate<'a> {
             source,
             sent_digest,
             inputs_edited_at,
+            provenance,
             version,
         } = record;
         let mut stored = Self::new(delta, source.as_ref());
         stored.version = version.0;
         stored.sent_digest = *sent_digest;
         stored.inputs_edited_at = *inputs_edited_at;
+        stored.provenance = provenance.as_deref().map(StoredProvenance::new);
         stored.silence = report.as_deref().and_then(StoredSilence::new).map(Box::new);
         let report = report.as_deref().filter(|_| stored.silence.is_none());
         stored.report = report.map(StoredReport::new).map(Box::new);
@@ -167,6 +173,7 @@ impl<'a> StoredUpdate<'a> {
             report: report.or(silence).map(Box::new),
             sent_digest: self.sent_digest,
             inputs_edited_at: self.inputs_edited_at,
+            provenance: self.provenance.map(|stored| Box::new(stored.decode())),
             source: self.source.map(StoredSource::decode).transpose()?,
             version: SystemVersion(self.version),
         })

@@ -16,8 +16,11 @@ use delay::DelayedAlarms;
 use reads::AlarmReader;
 pub use reads::MAX_ALARM_READERS;
 use weir_policy::ids::SystemVersion;
-use weir_protocol::alarms::{Alarm, AlarmLog, LoggedAlarms, MAX_ALARMS};
+use weir_protocol::alarms::{
+    Alarm, AlarmLog, Cause, LoggedAlarms, MAX_ALARM_DELAY, MIN_RETAINED_ALARMS,
+};
 use weir_protocol::storage::record::LoggedUpdates;
+use weir_runtime::event::Event;
 
 use crate::effect::{Effect, Timer};
 use crate::solve::Solve;
@@ -26,7 +29,7 @@ use crate::update_log::StateDurability;
 
 /// Updates wait while more alarms than this wait for the store. One update can raise an alarm for each
 /// output, so the limit on edits does not bound the store's queue.
-const MAX_UNCONFIRMED_ALARMS: u64 = MAX_ALARMS as u64 / 4;
+const MAX_UNCONFIRMED_ALARMS: u64 = MIN_RETAINED_ALARMS as u64 / 4;
 
 pub(crate) struct SessionAlarms {
     /// It includes the alarms that are not durable yet.
@@ -140,6 +143,24 @@ impl State {
         self.confirm_alarms();
     }
 
+    /// Logs and persists all changes of state that are being delayed.
+    pub(super) fn flush_delayed_alarms(&mut self) {
+        while let Some(alarm) = self.alarms.delayed.pop_due(self.now.after(MAX_ALARM_DELAY)) {
+            self.log_alarm(alarm);
+        }
+        self.on_alarm_delay();
+    }
+
+    /// Tells the node which outputs have an alarm when the session starts there.
+    pub(super) fn announce_active_alarms(&mut self) {
+        let cause =
+            Cause { version: self.published.system_version, time: self.wall_time(), source: None };
+        let alarms = self.alarms.log.active(&cause);
+        if !alarms.is_empty() {
+            self.record(Event::AlarmsActive { session: self.id, alarms });
+        }
+    }
+
     /// Shows readers what has become durable. Call it after each write is sent, and when one succeeds.
     pub(super) fn confirm_alarms(&mut self) {
         let alarms = &mut self.alarms;
@@ -164,6 +185,16 @@ impl State {
 
         if alarms.confirmed == current {
             alarms.unconfirmed.clear();
+        }
+        if alarms.confirmed.last_id > before.last_id {
+            let new = alarms
+                .log
+                .after(before.last_id)
+                .take_while(|alarm| alarm.id <= alarms.confirmed.last_id);
+            self.effects.push(Effect::Record(Event::AlarmsRaised {
+                session: self.id,
+                alarms: new.cloned().collect(),
+            }));
         }
         if alarms.confirmed != before {
             self.serve_alarm_readers();

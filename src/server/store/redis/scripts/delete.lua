@@ -15,7 +15,14 @@ if stored then
   end
 end
 
-redis.call('UNLINK', state_key, log_key)
+-- The further keys are the set of the session's segments, and those segments.
+if stored and redis.call('SCARD', KEYS[3]) ~= #KEYS - 3 then
+  return redis.error_reply('ERR the history of the session has changed during its deletion')
+end
+
+for _, key in ipairs(KEYS) do
+  redis.call('UNLINK', key)
+end
 redis.call('HSET', state_key, 'epoch', 0, 'owner', 'deleted', 'sequence', 0)
 fence_earlier_writers()
 if not stored then

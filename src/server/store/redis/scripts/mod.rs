@@ -16,7 +16,8 @@ scripts! {
     COMMIT: "session.lua", "commit.lua";
     CONFIRM: "session.lua", "confirm.lua";
     START_EPOCH: "session.lua", "earlier_writers.lua", "start_epoch.lua";
-    READ_LOG: "session.lua", "read_log.lua";
+    READ_LOG: "session.lua", "page.lua", "read_log.lua";
+    READ_PAGE: "page.lua", "read_page.lua";
     STOP: "session.lua", "stop.lua";
     DELETE: "session.lua", "earlier_writers.lua", "delete.lua";
     NAME: "name.lua";

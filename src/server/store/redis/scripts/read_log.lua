@@ -9,18 +9,4 @@ if not (stored and stored.is_complete and stored.epoch == epoch and stored.seque
   return false
 end
 
--- A part is a few bytes or half a megabyte. Small ones come in runs, and are read 64 at a time.
-local page = {}
-local count = 1
-while budget > 0 and first + #page < stored.parts do
-  local from = first + #page
-  for _, part in ipairs(redis.call('LRANGE', log_key, from, from + count - 1)) do
-    if budget <= 0 then
-      break
-    end
-    page[#page + 1] = part
-    budget = budget - #part
-    count = #part > 8192 and 1 or 64
-  end
-end
-return { stored.parts, page }
+return { stored.parts, read_page(log_key, stored.parts, first, budget) }

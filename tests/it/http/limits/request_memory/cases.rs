@@ -51,6 +51,8 @@ const WITHOUT_AMPLIFICATION: &[&str] = &[
     "GET /api/v1/status/{id}",
     "GET /api/v1/sessions/{id}",
     "GET /api/v1/sessions/{id}/residuals",
+    "GET /api/v1/sessions/{id}/options",
+    "PATCH /api/v1/sessions/{id}/options",
     "POST /api/v1/sessions/{id}/link",
     "DELETE /api/v1/sessions/{id}/agents/{node_id}",
     "DELETE /api/v1/sessions/{id}",
@@ -170,6 +172,10 @@ fn reads() -> Vec<Case> {
         Case { clients: 4, ..Case::new("GET /api/v1/sessions/{id}/inputs", "", OK).for_meters() },
         Case { clients: 4, ..Case::new("GET /api/v1/sessions/{id}/alarms", "", OK).for_star() },
         Case { clients: 4, ..Case::new("GET /api/v1/sessions/{id}/export", "", OK) },
+        Case { clients: 4, ..Case::new("GET /api/v1/sessions/{id}/metrics", "", OK).for_star() },
+        // This server has no store. `reads_of_a_history_stay_within_the_budget` has one.
+        Case::new("GET /api/v1/sessions/{id}/history", "", "not-in-history"),
+        Case::new("GET /api/v1/sessions/{id}/causes?output=0", "", "not-in-history"),
         // This server has no validators. With them, `x` is sent like a solution.
         Case::new("GET /api/v1/sessions/{id}/certificate?include_solution=1", "", "not-certified"),
         Case::new("GET /api/v1/sessions/{id}/stream?outputs=limits", "", OUTPUTS_FRAME).for_star(),
@@ -215,6 +221,14 @@ fn uploads() -> Vec<Case> {
         Case::new("POST /api/v1/solve-stream", &system, TOO_LARGE),
         Case::new("GET /api/v1/solve-stream", message, TOO_LARGE),
         Case::new("PUT /api/v1/sessions/{id}/system", &system, TOO_LARGE),
+        Case {
+            content_type: "application/x-ndjson",
+            ..Case::new(
+                "POST /api/v1/sessions/{id}/history",
+                format!(r#"{{"system": {system}}}"#),
+                TOO_LARGE,
+            )
+        },
         Case::new("PUT /api/v1/sessions/{id}/outputs", outputs, TOO_LARGE),
         Case::new("POST /api/v1/sessions/{id}/costs", array(&rejected, 600), OK),
         Case {

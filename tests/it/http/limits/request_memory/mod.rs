@@ -70,6 +70,10 @@ fn encode_request(case: &Case) -> Vec<u8> {
 
 impl Server {
     fn start(grid: &Value) -> Self {
+        Self::with_store(grid, "none")
+    }
+
+    fn with_store(grid: &Value, store: &str) -> Self {
         let directory = tempfile::tempdir().unwrap();
         let file = directory.path().join("access.yaml");
         let settings = "limits: {user: {requests: off, streams: off}, address: {requests: off}}\n\
@@ -77,7 +81,7 @@ impl Server {
         std::fs::write(&file, access_yaml(&[&key("greedy"), &key("polite")], settings)).unwrap();
 
         let flags = format!(
-            "--store none --memory-limit 256MiB --workers 2 --http-threads 2 --access {}",
+            "--store {store} --memory-limit 256MiB --workers 2 --http-threads 2 --access {}",
             file.display()
         );
         // Huge pages would round the heap of every thread up.
@@ -183,6 +187,27 @@ fn every_endpoint_and_tool_stays_within_the_budget() {
             stalled.push(server.stall(case).0);
             assert_within_budget(&peak, &case.operation);
         }
+    }
+}
+
+#[test]
+fn reads_of_a_history_stay_within_the_budget() {
+    let store = tempfile::tempdir().unwrap();
+    let mut grid = chains();
+    grid["options"]["history"] = json!("1h");
+    grid["options"]["history_bytes"] = json!(16 * MIB);
+    let server = Server::with_store(&grid, store.path().to_str().unwrap());
+    let outages = cut_all_chains(1)[0].to_string();
+    assert_eq!(server.send("greedy", "POST /api/v1/sessions/grid/costs", &outages).status, 200);
+
+    for path in ["history", "causes?output=1", "solution?at=0", "outputs?at=0", "system?at=0"] {
+        let case = Case::new(&format!("GET /api/v1/sessions/{{id}}/{path}"), "", "HTTP/1.1 200");
+        let peak = server.reset_peak();
+        let _first = eventually("the previous clients have released their memory", || {
+            Some(server.stall(&case)).filter(|(_, text)| text.contains(case.expected))
+        });
+        let _others = Vec::from_iter((1..CLIENTS).map(|_| server.stall(&case)));
+        assert_within_budget(&peak, path);
     }
 }
 

@@ -3,6 +3,7 @@
 mod logs;
 mod metrics;
 mod prometheus;
+mod show;
 mod status;
 mod traces;
 

@@ -200,6 +200,7 @@ impl<Agents> OldSession<Agents> {
             epochs: EpochHistory { survivors, oldest, current },
             checkpoint: checkpoint.decode(rounding, convert_agents(agents))?,
             alarms: AlarmLog::default(),
+            history: None,
         })
     }
 }
@@ -247,6 +248,7 @@ impl OldStreamOptions {
             agent_time_to_live: additional.agent_time_to_live,
             min_reporters: None,
             alarms: AlarmRules::default(),
+            history: None,
             swarm_enabled: self.swarm_enabled,
             swarm_agreement: self.swarm_agreement,
             verification_enabled: self.verification_enabled,

@@ -111,6 +111,7 @@ impl<Report: Into<CostReport>> From<OldUpdate<Report>> for UpdateRecord {
             source: old.source.map(UpdateSource::from),
             sent_digest: None,
             inputs_edited_at: None,
+            provenance: None,
             version: SystemVersion(old.version),
         }
     }

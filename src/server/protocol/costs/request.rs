@@ -1,18 +1,18 @@
-//! An update of a feed in a backup: the request that would publish it again.
+//! The request that would send an update again, for backups of feeds and for histories.
 //!
-//! This is the inverse of `costs::Edits::validate`, through which every update of a feed has passed. So
-//! its additions precede its assignments and have no old value, and it replaces no outputs.
+//! This is the inverse of `Edits::validate`, through which every update has passed. So its additions precede
+//! its assignments and have no old value. An update that replaces outputs becomes an `OutputsRequest`.
 //!
 //! The request must parse to the same digest, or a retry of the original would be a conflict.
 
 use serde_json::{Map, Value, json};
 use weir_policy::ids::{UpdateKey, UpdateSource};
 use weir_solver::advanced::{Coordinate, InputEdits, OutputEdit, StructureEdits, UpdateParts};
-use weir_solver::{Assignments, Change, Edge, Input, NetworkEdits, Update};
+use weir_solver::{Assignments, Change, Edge, Input, Limits, NetworkEdits, Output, Update};
 
 use crate::network::edges::name_after_ends;
 
-pub(super) type Request = Map<String, Value>;
+pub(crate) type Request = Map<String, Value>;
 
 /// The index of the first edit of `b` that goes into `set_costs`, and that of `A` for `set_matrix`.
 ///
@@ -42,7 +42,7 @@ impl ArrayStarts {
 }
 
 /// Returns the body of a `cost_update`, without its target. O(edits).
-pub(super) fn to_request(update: &Update, source: Option<UpdateSource>) -> Request {
+pub(crate) fn to_request(update: &Update, source: Option<UpdateSource>) -> Request {
     let mut request = Request::new();
     if let Some(source) = source {
         add_source(&mut request, source);
@@ -161,13 +161,27 @@ fn add_network_edits(request: &mut Request, edits: &NetworkEdits) {
     });
     add_list(request, "edge_updates", edge_updates);
 
-    let limits = edits.outputs.iter().map(|edit| match edit {
-        OutputEdit::Limits(output, limits) => {
-            json!({ "output": output, "min": limits.min, "max": limits.max })
+    let mut limits = vec![];
+    for edit in &edits.outputs {
+        match edit {
+            OutputEdit::Limits(output, Limits { min, max }) => {
+                limits.push(json!({ "output": output, "min": min, "max": max }));
+            }
+            OutputEdit::Replace(outputs) => {
+                request
+                    .insert("outputs".to_owned(), outputs.iter().map(output_definition).collect());
+            }
         }
-        OutputEdit::Replace(_) => unreachable!("no request to a feed replaces outputs"),
-    });
+    }
     add_list(request, "limits", limits);
+}
+
+fn output_definition(Output { name, terms, offset, limits }: &Output) -> Value {
+    let (indices, values): (Vec<_>, Vec<_>) = terms.iter().cloned().unzip();
+    json!({
+        "name": name, "indices": indices, "values": values, "offset": offset,
+        "min": limits.min, "max": limits.max,
+    })
 }
 
 fn add_structure_edits(request: &mut Request, edits: &StructureEdits) {
