@@ -6,7 +6,7 @@ use futures_util::FutureExt;
 use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::Value;
-use weir_http::api::system::download_slot;
+use weir_http::api::download::download_slot;
 use weir_http::error::HttpProblem;
 use weir_policy::access::Permission;
 use weir_policy::request_memory::{Purpose, Reservation};

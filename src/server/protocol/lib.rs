@@ -15,6 +15,7 @@ pub mod network;
 pub mod parse;
 pub mod problem;
 pub mod queries;
+pub mod retention;
 pub mod socket;
 pub mod solve;
 pub mod status;

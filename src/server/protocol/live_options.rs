@@ -10,9 +10,9 @@ use weir_policy::ids::SessionName;
 use weir_policy::reports::membership::{MAX_TIME_TO_LIVE, MIN_TIME_TO_LIVE};
 
 use crate::alarms::{AlarmRules, CheckedVersions, MAX_ALARM_DELAY};
-use crate::history::HistoryPeriod;
 use crate::parse::{Findings, Json};
 use crate::problem::Problem;
+use crate::retention::HistoryPeriod;
 use crate::status::whole_milliseconds;
 use crate::stream::options::StreamOptions;
 

@@ -17,7 +17,8 @@ use weir_runtime::event::Event;
 use weir_runtime::origin::Scope;
 use weir_solver::LimitState;
 
-use crate::alerts::HOLD_INTERVALS;
+/// Number of send intervals after which an alert ends unless it recurs or is sent again.
+pub(crate) const HOLD_INTERVALS: u32 = 5;
 
 /// Maximum number of alerts of all sessions, and of one. Further ones are dropped and counted.
 const MAX_ALERTS: usize = 50_000;

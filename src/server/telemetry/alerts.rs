@@ -15,15 +15,13 @@ use weir_runtime::event::Event;
 use weir_runtime::measurement::Measurement;
 use weir_runtime::origin::Scope;
 
-use crate::alarm_alerts::{AlarmAlerts, DueAlert, Observed};
+use crate::alarm_alerts::{AlarmAlerts, DueAlert, HOLD_INTERVALS, Observed};
 use crate::destination::Delivery;
 use crate::lock::lock;
 use crate::log_line;
 
 /// Remaining validity below which a TLS certificate is reported.
 const CERTIFICATE_NOTICE: Duration = Duration::from_secs(14 * 24 * 3_600);
-/// Number of send intervals after which an alert ends unless it recurs or is sent again.
-pub(crate) const HOLD_INTERVALS: u32 = 5;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct Kind {

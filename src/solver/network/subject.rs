@@ -4,8 +4,9 @@ use std::borrow::Cow;
 
 use super::names::NoSuggestions;
 use super::{Direction, Network};
-use crate::types::network::{Coordinate, Id};
-use crate::types::update::Update;
+use crate::types::input::InputEdits;
+use crate::types::network::{Coordinate, EdgeChange, Id};
+use crate::types::update::{Change, Update};
 
 /// The kinds of [`Subject`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -34,6 +35,24 @@ pub struct Subject {
     pub name: String,
 }
 
+/// What an edit sets its subject to. Repeating it changes nothing.
+#[derive(Debug, Clone, Copy, PartialEq)]
+pub enum AssignedValue {
+    /// That of an input or an entry.
+    Number(f64),
+    /// Those of an edge.
+    Edge(EdgeChange),
+}
+
+impl AssignedValue {
+    fn of(change: Change) -> Option<Self> {
+        match change {
+            Change::Set(value) => Some(Self::Number(value)),
+            Change::Add(_) => None,
+        }
+    }
+}
+
 impl Subject {
     pub(crate) fn new(kind: SubjectKind, name: &str) -> Self {
         Self { kind, name: name.to_owned() }
@@ -47,40 +66,55 @@ impl Subject {
         Self { kind: SubjectKind::Entry, name: format!("A[{row}, {col}]") }
     }
 
-    /// Returns the subjects that `update` edits in a system with this `network`. O(edits · log n).
-    pub fn edited_by(update: &Update, network: Option<&Network>) -> Vec<Self> {
+    /// Returns the subjects that `update` edits in a system with this `network`, each with its value if the
+    /// edit is an assignment. O(edits · log n).
+    pub fn edited_by(
+        update: &Update,
+        network: Option<&Network>,
+    ) -> Vec<(Self, Option<AssignedValue>)> {
         let _guard = NoSuggestions::begin();
         let network = network.map_or_else(|| Cow::Owned(Network::empty(0)), Cow::Borrowed);
         let mut subjects = network.edited_values(update);
         let Some(edits) = update.network_edits() else { return subjects };
 
-        let changed = edits.edges.iter().map(|(edge, ..)| edge);
-        for id in changed.chain(&edits.structure.remove_edges) {
-            let edge = network.edge(id, Direction::Either).ok();
-            subjects
-                .extend(edge.map(|edge| Self::new(SubjectKind::Edge, network.output_name(edge))));
+        let edge = |id| {
+            let index = network.edge(id, Direction::Either).ok()?;
+            Some(Self::new(SubjectKind::Edge, network.output_name(index)))
+        };
+        let mut shifts = edits.shifts.iter().peekable();
+        for (position, (id, weight, offset)) in (0..).zip(&edits.edges) {
+            let shift = shifts.next_if(|(item, _)| *item == position).map(|(_, shift)| *shift);
+            let value = AssignedValue::Edge(EdgeChange { weight: *weight, shift, offset: *offset });
+            subjects.extend(edge(id).map(|edge| (edge, Some(value))));
         }
-        let added = edits.structure.add_edges.iter();
-        subjects.extend(added.map(|edge| Self::new(SubjectKind::Edge, &edge.name)));
+        let removed = edits.structure.remove_edges.iter().filter_map(edge);
+        let added =
+            edits.structure.add_edges.iter().map(|edge| Self::new(SubjectKind::Edge, &edge.name));
+        subjects.extend(removed.chain(added).map(|edge| (edge, None)));
 
-        let inputs = &edits.inputs;
-        let defined = inputs.add.iter().map(|input| &input.name);
-        let names = inputs.set.iter().map(|(name, _)| name).chain(defined).chain(&inputs.remove);
-        subjects.extend(names.map(|name| Self::new(SubjectKind::Input, name)));
+        let InputEdits { remove, add, set, .. } = &edits.inputs;
+        let input = |name: &String| Self::new(SubjectKind::Input, name);
+        let defined = add.iter().map(|input| &input.name);
+        subjects.extend(remove.iter().chain(defined).map(|name| (input(name), None)));
+        subjects.extend(
+            set.iter().map(|(name, value)| (input(name), Some(AssignedValue::Number(*value)))),
+        );
         subjects
     }
 }
 
 impl Network {
     /// Returns the entries of `b` and `A` that `update` edits.
-    fn edited_values(&self, update: &Update) -> Vec<Subject> {
+    fn edited_values(&self, update: &Update) -> Vec<(Subject, Option<AssignedValue>)> {
         let id = |index: usize| match self.labels().and_then(|labels| labels.get(index)) {
             Some(label) => Id::from(label.as_str()),
             None => Id::Index(index),
         };
-        let mut rows = Vec::from_iter(update.b().iter().map(|edit| id(edit.position.row)));
-        let entries = update.entries();
-        let entries = entries.iter().map(|edit| [edit.position.row, edit.position.col].map(id));
+        let edits_of_b = update.b();
+        let mut rows = Vec::from_iter(edits_of_b.iter().map(|edit| id(edit.position.row)));
+        let edits_of_matrix = update.entries();
+        let entries =
+            edits_of_matrix.iter().map(|edit| [edit.position.row, edit.position.col].map(id));
         let mut entries = Vec::from_iter(entries);
 
         for (coordinate, edit, label) in
@@ -97,6 +131,10 @@ impl Network {
         }
 
         let entries = entries.iter().map(|[row, col]| Subject::of_entry(row, col));
-        rows.iter().map(Subject::of_b).chain(entries).collect()
+        let changes = edits_of_b
+            .iter()
+            .map(|edit| edit.change)
+            .chain(edits_of_matrix.iter().map(|edit| edit.change));
+        rows.iter().map(Subject::of_b).chain(entries).zip(changes.map(AssignedValue::of)).collect()
     }
 }

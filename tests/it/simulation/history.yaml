@@ -7,8 +7,8 @@ sessions:
   - name: grid
     system: { kind: history, path: day.ndjson, speed: 0.5 }
   - name: neighbor
-    system: { kind: network, buses: 9 }
-    costs: { starts_at: 2 ms, every: 20 ms, updates: 48, burst: 24, magnitude: 0.5 }
+    system: { kind: poisson_2d, side: 4 }
 faults:
+  - { at: 5 ms, kind: cost_storm, session: neighbor, rate: 200, duration: 200 ms }
   - { at: 10 ms, kind: crash, node: 0, duration: 400 ms }
-random_faults: { max_count: 4, within: 2 s, duration: 900 ms }
+  - { at: 500 ms, kind: power_loss, node: 1, duration: 400 ms }

@@ -18,9 +18,8 @@ use weir_protocol::storage::backup::{
 use weir_session::import::ImportedSession;
 
 use crate::access::{Access, AccessRule};
-use crate::api::download::{reserved_json, reserved_response};
+use crate::api::download::{download_slot, reserved_json, reserved_response};
 use crate::api::feeds::{feed_not_found, parse_feed_name};
-use crate::api::system::download_slot;
 use crate::endpoint::Endpoint;
 use crate::error::HttpProblem;
 use crate::openapi::Tag;

@@ -12,13 +12,26 @@ use serde::Serialize;
 use tokio::sync::mpsc;
 use weir_policy::request_memory::{MemoryError, Purpose, Reservation, UNCHARGED_BYTES};
 use weir_protocol::json::to_reserved_vec;
+use weir_protocol::problem::{Problem, ProblemKind};
 use weir_runtime::clock::Clock;
 
 use crate::access::Access;
+use crate::request::fair_semaphore::FairPermit;
+use crate::request::params::DEFAULT_WAIT;
 
 /// The media type of a NumPy archive.
 pub(crate) const NPZ: &str = "application/x-npz";
 const CHUNK_BYTES: usize = 64 << 10;
+
+/// Waits for one of the slots that limit how many large responses are sent at once.
+pub async fn download_slot(access: &Access) -> Result<FairPermit, Problem> {
+    let share = access.node.share();
+    let slot = access.clock.timeout(DEFAULT_WAIT, access.download_slots.acquire(&share, 1));
+    slot.await.ok_or_else(|| {
+        let detail = "the server is already sending too many systems; retry later";
+        Problem::new(ProblemKind::Busy, detail).with_retry_after(Duration::from_secs(1))
+    })
+}
 
 /// Starts a JSON response that must not be cached.
 pub(crate) fn json_head() -> HttpResponseBuilder {

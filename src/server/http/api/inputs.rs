@@ -20,9 +20,8 @@ use weir_session::query::InputSelection;
 
 use crate::access::{Access, AccessRule};
 use crate::api::costs::{CostParams, InputParams, handle_updates};
-use crate::api::download::{json_head, reserved_response};
+use crate::api::download::{download_slot, json_head, reserved_response};
 use crate::api::history::{past, past_point};
-use crate::api::system::download_slot;
 use crate::endpoint::Endpoint;
 use crate::error::HttpProblem;
 use crate::openapi::Tag;

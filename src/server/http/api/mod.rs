@@ -9,7 +9,7 @@ mod cancel;
 pub mod certificate;
 pub(super) mod compression;
 pub mod costs;
-mod download;
+pub mod download;
 pub(super) mod entries;
 pub(super) mod examples;
 pub(super) mod feeds;

@@ -15,11 +15,10 @@ use weir_session::query::{OutputsResult, Unknowns};
 use weir_telemetry::output_metrics;
 
 use crate::access::{Access, AccessRule};
-use crate::api::download::reserved_response;
+use crate::api::download::{download_slot, reserved_response};
 use crate::api::monitoring::PROMETHEUS_TEXT;
 use crate::api::outputs::output_selection;
 use crate::api::settlement::{check_no_feed_gap, check_not_expired, read_current};
-use crate::api::system::download_slot;
 use crate::endpoint::Endpoint;
 use crate::error::HttpProblem;
 use crate::openapi::Tag;

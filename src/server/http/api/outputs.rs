@@ -23,10 +23,10 @@ use weir_session::solve::SourcedUpdate;
 use weir_solver::{Id, OutputSelection};
 
 use crate::access::{Access, AccessRule};
-use crate::api::download::{json_head, reserved_response};
+use crate::api::download::{download_slot, json_head, reserved_response};
 use crate::api::history::{past, past_point};
 use crate::api::settlement::{NO_SOLUTION, WaitParams, query_solved};
-use crate::api::system::{PutRequest, download_slot};
+use crate::api::system::PutRequest;
 use crate::endpoint::Endpoint;
 use crate::error::HttpProblem;
 use crate::openapi::Tag;

@@ -23,17 +23,14 @@ use crate::access::{Access, AccessRule};
 use crate::api::costs::{
     apply_with_retry, await_settled_version, count_outcomes, json_response, session_outcome,
 };
-use crate::api::download::{Download, NPZ, reserved_response};
+use crate::api::download::{Download, NPZ, download_slot, reserved_response};
 use crate::api::history::{past, past_point};
 use crate::api::solve_stream::describe_files;
 use crate::endpoint::Endpoint;
 use crate::error::HttpProblem;
 use crate::openapi::Tag;
-use crate::request::fair_semaphore::FairPermit;
 use crate::request::negotiation::negotiate;
-use crate::request::params::{
-    DEFAULT_WAIT, VersionParams, WriteOptions, WriteParams, parse_session_name, query,
-};
+use crate::request::params::{VersionParams, WriteOptions, WriteParams, parse_session_name, query};
 
 /// Maximum number of systems that a node sends to clients at a time. Each is a full copy.
 pub(crate) const MAX_DOWNLOADS: usize = 8;
@@ -155,15 +152,6 @@ async fn get_system(
     let (download, body) = Download::new(&access, (slot, memory));
     actix_rt::spawn(async move { download.send(snapshot.json_chunks(fields)).await });
     Ok(response.streaming(body))
-}
-
-pub async fn download_slot(access: &Access) -> Result<FairPermit, Problem> {
-    let share = access.node.share();
-    let slot = access.clock.timeout(DEFAULT_WAIT, access.download_slots.acquire(&share, 1));
-    slot.await.ok_or_else(|| {
-        let detail = "the server is already sending too many systems; retry later";
-        Problem::new(ProblemKind::Busy, detail).with_retry_after(Duration::from_secs(1))
-    })
 }
 
 async fn replace_system(

@@ -16,11 +16,11 @@ use weir_solver::{MethodName, PreconditionerName, Sweep};
 use crate::agents::TimeToLive;
 use crate::alarms::{CheckedVersions, MAX_ALARM_DELAY};
 use crate::feeds::{FeedCursor, MAX_FEEDS_PER_SESSION};
-use crate::history::HistoryPeriod;
 use crate::live_options::{LiveOptions, OptionChanges};
 use crate::parse::{Findings, Json, Query};
 use crate::problem::warning::Warning;
 use crate::problem::{Problem, ProblemKind};
+use crate::retention::HistoryPeriod;
 use crate::stream::follow::{Follow, FollowField};
 use crate::stream::options::{MAX_FLUSH_INTERVAL, MAX_TIME_BUDGET, StreamOptions};
 

@@ -11,9 +11,9 @@ use super::{
     AgentStatus, ListPosition, MembershipStatus, SessionNode, SessionTakeover, VerificationStatus,
 };
 use crate::feeds::FeedCursor;
-use crate::history::HistoryStatus;
 use crate::json::is_default;
 use crate::problem::warning::Warning;
+use crate::retention::HistoryStatus;
 use crate::stream::frame::{EndReason, StreamError};
 use crate::values::timestamp::Timestamp;
 

@@ -7,7 +7,7 @@ use weir_policy::request_memory::Reservation;
 use weir_protocol::history::{Cause, CausesResponse, OutputAtVersion, PastPoint, Provenance};
 use weir_protocol::problem::ProblemKind;
 use weir_protocol::values::timestamp::Timestamp;
-use weir_solver::advanced::{Contribution, Explanation, Subject, explain};
+use weir_solver::advanced::{AssignedValue, Contribution, Explanation, Subject, explain};
 use weir_solver::{CsrMatrix, Network, Options, WhatIf};
 
 use super::{Entry, EntryKind, HistoryError, HistoryReader, PastState};
@@ -29,12 +29,17 @@ pub struct CausesQuery {
     pub alarm: Option<(u64, Timestamp)>,
 }
 
-/// The last version that has edited each subject.
+/// The last version that has edited each subject. Meters repeat their values, and a repetition does not count.
 #[derive(Default)]
 struct LastEdits {
-    by_subject: BTreeMap<Subject, (SystemVersion, Provenance)>,
+    by_subject: BTreeMap<Subject, LastEdit>,
     /// The last replacement, which has edited everything that later updates have not.
     replacement: Option<(SystemVersion, Provenance)>,
+}
+
+struct LastEdit {
+    origin: (SystemVersion, Provenance),
+    value: Option<AssignedValue>,
 }
 
 impl LastEdits {
@@ -42,8 +47,12 @@ impl LastEdits {
         let edit = || (entry.version, entry.provenance.clone());
         match &entry.kind {
             EntryKind::Update(update) => {
-                let subjects = Subject::edited_by(&update.delta, network);
-                self.by_subject.extend(subjects.into_iter().map(|subject| (subject, edit())));
+                for (subject, value) in Subject::edited_by(&update.delta, network) {
+                    let last_value = self.by_subject.get(&subject).and_then(|last| last.value);
+                    if value.is_none() || value != last_value {
+                        self.by_subject.insert(subject, LastEdit { origin: edit(), value });
+                    }
+                }
             }
             EntryKind::System { follows_gap, .. } => {
                 self.by_subject.clear();
@@ -54,8 +63,8 @@ impl LastEdits {
     }
 
     fn describe(&self, Contribution { subject, before, after, amount }: Contribution) -> Cause {
-        let (system_version, provenance) =
-            self.by_subject.get(&subject).or(self.replacement.as_ref()).cloned().unzip();
+        let origin = self.by_subject.get(&subject).map(|last| &last.origin);
+        let (system_version, provenance) = origin.or(self.replacement.as_ref()).cloned().unzip();
         let Subject { kind, name } = subject;
         Cause { kind, name, before, after, contribution: amount, system_version, provenance }
     }

@@ -125,6 +125,7 @@ impl HistoryReader {
             } else if let NextLog::After(previous) = self.next_log {
                 self.records = self.read_log(previous)?.into();
                 self.decode_checkpoint()?;
+                self.check_not_overtaken(previous)?;
             } else if self.decoded.is_none_or(|(version, _)| version < self.latest) {
                 return Err(HistoryError::NotStored.into());
             } else {
@@ -184,6 +185,21 @@ impl HistoryReader {
         previous: Option<SegmentEnd>,
     ) -> Result<Option<Segment>, NodeError> {
         Ok(self.history.segments()?.into_iter().find(|segment| Some(segment.end) > previous))
+    }
+
+    /// Fails if a gap after the segment `previous` may be due to removals since the read began. The oldest
+    /// segments are removed first, so that cannot be while `previous` exists.
+    fn check_not_overtaken(&mut self, previous: Option<SegmentEnd>) -> Result<(), NodeError> {
+        let is_gap =
+            |entry: &Entry| matches!(entry.kind, EntryKind::System { follows_gap: true, .. });
+        if self.entries.iter().any(is_gap) {
+            let segments = self.history.segments()?;
+            segments
+                .iter()
+                .any(|segment| Some(segment.end) == previous)
+                .ok_or(HistoryError::Overtaken)?;
+        }
+        Ok(())
     }
 
     fn reserve_log(&mut self, bytes: u64) -> Result<(), NodeError> {

@@ -3,12 +3,12 @@
 
 mod causes;
 mod entries;
-mod error;
 mod export;
 mod past;
 
 pub use causes::CausesQuery;
 pub use entries::{Entry, EntryKind, HistoryReader};
-pub use error::HistoryError;
 pub use export::Export;
 pub use past::{PastSolve, PastState};
+
+pub use crate::error::HistoryError;

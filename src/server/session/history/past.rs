@@ -74,8 +74,8 @@ impl HistoryReader {
 
         let Some((replay, provenance)) = state else {
             let first = self.peek()?.ok_or(HistoryError::NotStored)?;
-            let (version, time) = (first.version, first.provenance.time);
-            return Err(HistoryError::TooOld { point, version, time }.into());
+            let time = first.provenance.time;
+            return Err(HistoryError::TooOld { point, version: first.version, time }.into());
         };
         let record = replay.finish();
         let is_exact = match point {

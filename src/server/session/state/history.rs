@@ -8,7 +8,8 @@ use std::collections::VecDeque;
 
 use weir_policy::ids::SystemVersion;
 use weir_policy::stored_bytes::network_edit_bytes;
-use weir_protocol::history::{HistoryStatus, Provenance};
+use weir_protocol::history::Provenance;
+use weir_protocol::retention::HistoryStatus;
 use weir_protocol::status::whole_milliseconds;
 use weir_protocol::storage::record::{CheckpointHistory, UpdateRecord};
 

@@ -26,7 +26,8 @@ fn contributions_of_the_edited_subjects_add_up_to_the_change() {
         let mut solver = table.solver();
         let old_injection = table.injection.clone();
         let update = table.edit(random, 2.0);
-        let edited = Subject::edited_by(&update, solver.network());
+        let edits = Subject::edited_by(&update, solver.network());
+        let edited = Vec::from_iter(edits.into_iter().map(|(subject, _)| subject));
 
         let Explanation { before, after, contributions, error_bound } =
             explained(&mut solver, &update, "e0");

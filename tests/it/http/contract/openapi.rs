@@ -46,14 +46,15 @@ fn openapi_examples_are_accepted() {
     let live = r#"{"matrix": [[4, -1, 0], [-1, 4, -1], [0, -1, 4]], "vector": [1, 2, 3],
                    "outputs": [{"name": "spread", "indices": [0, 1], "values": [1, -1]}],
                    "inputs": [{"name": "load"}, {"name": "breaker"}], "options": {"live": true}}"#;
-    let live = post_json(server.address, "/api/v1/sessions", live).json();
-    let session = live["session_id"].as_str().unwrap();
 
     let mut tried = 0;
     for (path, methods) in OPENAPI_DOCUMENT["paths"].as_object().unwrap() {
         let content = methods["post"]["requestBody"]["content"].as_object();
         for (media_type, media) in content.into_iter().flatten() {
             let Some(example) = find_example(media) else { continue };
+            // A replay replaces the system, so each example has its own session.
+            let opened = post_json(server.address, "/api/v1/sessions", live).json();
+            let session = opened["session_id"].as_str().unwrap();
             let path = match path.as_str() {
                 "/api/v1/swarm/costs" => format!("{path}?session_id={session}"),
                 _ => path.replace("{id}", session),
@@ -71,7 +72,7 @@ fn openapi_examples_are_accepted() {
         }
     }
 
-    assert_eq!(tried, 20, "every media type of every request body has an example");
+    assert_eq!(tried, 21, "every media type of every request body has an example");
 }
 
 /// Returns the media type's example, or else the first example of its schema.

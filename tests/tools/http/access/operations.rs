@@ -18,6 +18,7 @@ use weir_http::router::ALL_ROUTES_DOCUMENT;
 
 use crate::http::openid_provider::{Algorithm, OpenIdProvider, Signature, TokenRequest};
 use crate::support::http::access::{ApiKey, AuthServer, UNLIMITED, problem_code};
+use crate::support::http::client::request;
 use crate::support::http::systems::poisson;
 use crate::support::http::websocket::client::upgrade;
 
@@ -121,6 +122,12 @@ impl Operation {
                 ALL_ROUTES_DOCUMENT["components"]["schemas"]["JoinRequest"]["examples"][0]
                     .to_string()
             }
+            ("PATCH", "/api/v1/sessions/{id}/options") => {
+                json!({ "alarm_dead_band": 1 }).to_string()
+            }
+            ("POST", "/api/v1/sessions/{id}/history") => {
+                json!({ "system": { "matrix": [[2]], "vector": [1] } }).to_string()
+            }
             ("POST", "/api/v1/sessions/{id}/stream") => "[0]".to_owned(),
             ("POST", "/api/v1/verify") => json!({ "session_id": session }).to_string(),
             ("POST", "/api/v1/swarm/costs" | "/api/v1/sessions/{id}/costs") => update.to_string(),
@@ -132,6 +139,7 @@ impl Operation {
     fn concrete_path(&self, session: &str) -> String {
         self.path
             .replace("/pages/{path}", "/pages/start/main.js")
+            .replace("/causes", "/causes?output=first")
             .replace("{id}", session)
             .replace("{node_id}", "meter-7")
             .replace("{name}", "prices")
@@ -184,7 +192,14 @@ impl Operation {
             };
         }
 
-        let response = server.request(&request_line, authorization, &self.body(session));
+        let body = self.body(session);
+        let response = if self.method == "POST" && self.path.ends_with("/history") {
+            let mut headers = vec![("content-type", "application/x-ndjson")];
+            headers.extend(authorization.map(|value| ("authorization", value)));
+            request(server.inner.address, &request_line, &headers, body.as_bytes())
+        } else {
+            server.request(&request_line, authorization, &body)
+        };
         let is_problem = response.header("content-type") == Some("application/problem+json");
         let status = response.status;
         let code = if is_problem { problem_code(&response.json()) } else { String::new() };
@@ -220,6 +235,11 @@ impl Operation {
         if self.path.ends_with("/certificate") {
             // This server has no validators. Only a caller who may read the session gets that error.
             found.code == "not-certified"
+        } else if self.method == "GET"
+            && (self.path.ends_with("/history") || self.path.ends_with("/causes"))
+        {
+            // Nor has it a store.
+            found.code == "not-in-history"
         } else if self.path.ends_with("/{name}/export") {
             // This server has no feeds.
             found.code == "not-found"

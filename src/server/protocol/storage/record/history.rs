@@ -7,7 +7,7 @@ use weir_policy::ids::SystemVersion;
 use super::updates::StoredUpdate;
 use super::values::Nanoseconds;
 use super::{CheckpointHistory, RecordError};
-use crate::history::Provenance;
+use crate::values::provenance::Provenance;
 use crate::values::timestamp::Timestamp;
 
 #[derive(Serialize, Deserialize)]

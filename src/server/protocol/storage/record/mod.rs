@@ -62,8 +62,8 @@ use weir_solver::advanced::{RoundingErrors, SolverExt};
 use weir_solver::{CsrMatrix, Network, Options, Solver, Update};
 
 use crate::alarms::AlarmLog;
-use crate::history::Provenance;
 use crate::stream::options::StreamOptions;
+use crate::values::provenance::Provenance;
 use crate::values::timestamp::Timestamp;
 
 /// Version of the encoding of records. New fields and features do not change it.

@@ -172,7 +172,7 @@ fn reads() -> Vec<Case> {
         Case { clients: 4, ..Case::new("GET /api/v1/sessions/{id}/inputs", "", OK).for_meters() },
         Case { clients: 4, ..Case::new("GET /api/v1/sessions/{id}/alarms", "", OK).for_star() },
         Case { clients: 4, ..Case::new("GET /api/v1/sessions/{id}/export", "", OK) },
-        Case { clients: 4, ..Case::new("GET /api/v1/sessions/{id}/metrics", "", OK).for_star() },
+        Case::new("GET /api/v1/sessions/{id}/metrics", "", TOO_LARGE).for_star(),
         // This server has no store. `reads_of_a_history_stay_within_the_budget` has one.
         Case::new("GET /api/v1/sessions/{id}/history", "", "not-in-history"),
         Case::new("GET /api/v1/sessions/{id}/causes?output=0", "", "not-in-history"),

@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 
 use super::Server;
 use crate::support::http::access::problem_code;
-use crate::support::http::alarms::{switch, two_lines};
+use crate::support::http::alarms::{demand, switch, two_lines};
 use crate::support::http::history::RecordedLines;
 use crate::support::http::networks::Session;
 
@@ -96,4 +96,21 @@ fn question_without_an_answer_is_refused() {
             "{query}"
         );
     }
+}
+
+#[test]
+fn update_that_repeats_a_value_is_not_its_cause() {
+    let server = Server::start();
+    let mut system = two_lines(json!({"history": "1h"}));
+    system["inputs"] = json!([{"name": "mill", "b": {"town": -1}}]);
+    let session = Session::open(server.process.address, &system);
+    for source in ["first", "repeated"] {
+        for mut update in [switch("L1", 0.0), demand(120.0), json!({"inputs": {"mill": 7}})] {
+            update["source_node"] = json!(source);
+            session.apply("/costs", update);
+        }
+    }
+
+    let expected = ["first: L1 50.00", "first: b[town] 20.00", "first: mill 7.00"];
+    assert_eq!(summaries(&session.get("/causes?output=L2&since=0")), expected);
 }

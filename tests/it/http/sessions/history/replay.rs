@@ -1,13 +1,17 @@
 //! Tests of the export of a history, and of its replay into another session.
 
+use std::io::Read;
+
 use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 use serde_json::{Value, json};
 
 use super::Server;
+use crate::support::http::client::get;
 use crate::support::http::history::{RecordedLines, open_blank};
 use crate::support::http::inputs::{input_report, plant};
 use crate::support::http::networks::Session;
+use crate::support::http::request_memory::diagonal_system;
 
 /// Returns an update of `plant`. Additions that cancel leave rounding errors, which a replay must share.
 fn random_update(rng: &mut ChaCha8Rng) -> Value {
@@ -97,4 +101,29 @@ fn file_from_an_editor_replays_and_a_bad_line_is_named() {
     let edited = format!("\u{feff}{}", history.replace('\n', "\r\n\r\n").trim_end());
     assert_eq!(copy.replay(&edited).json()["applied"], 4);
     assert_eq!(copy.bare_system(""), lines.session.bare_system(""));
+}
+
+#[test]
+fn export_whose_segments_are_removed_fails_instead_of_ending_early() {
+    const ORDER: usize = 40_000;
+    const REPLACEMENTS: usize = 12;
+    let server = Server::start();
+    let session = Session::open(server.process.address, &plant(json!({"history": "1h"})));
+    // The export must not fit into the buffers of its connection.
+    let mut system = diagonal_system(ORDER);
+    system["vector"] = json!(vec![1.0 / 3.0; ORDER]);
+    for _ in 0..REPLACEMENTS {
+        assert_eq!(session.put("/system", system.clone())["status"], "accepted");
+    }
+    session.apply("/costs", json!({"delta_costs": {"indices": [0], "values": [1]}}));
+
+    let mut export = get(session.0, &format!("{}/history", session.1)).unchecked();
+    session.change_options(json!({"history": 0}));
+    let mut text = String::new();
+    let is_whole = export.read_to_string(&mut text).is_ok();
+    assert!(
+        !is_whole || text.lines().count() == REPLACEMENTS + 2,
+        "{} lines",
+        text.lines().count()
+    );
 }

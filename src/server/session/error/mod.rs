@@ -1,9 +1,12 @@
 //! [`NodeError`], the error of every request to a node or one of its sessions, and the problem that
 //! a client receives for it.
 
+mod history;
+
 use std::time::Duration;
 
 use actix::MailboxError;
+pub use history::HistoryError;
 use serde::{Deserialize, Serialize};
 use weir_policy::access::{Permission, ScopeError};
 use weir_policy::admission::Overload;
@@ -17,8 +20,6 @@ use weir_solver::NetworkError;
 use weir_solver::advanced::{ByteSize, Diagnosis};
 use weir_store::feed_log::FeedError;
 use weir_store::{NodeAddress, StorageError};
-
-use crate::history::HistoryError;
 
 /// `Retry-After` for a condition that ends when the requests in progress complete.
 pub(crate) const SHORT_RETRY: Duration = Duration::from_secs(1);

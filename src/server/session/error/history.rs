@@ -6,7 +6,7 @@ use weir_protocol::history::PastPoint;
 use weir_protocol::problem::{Problem, ProblemKind};
 use weir_protocol::values::timestamp::Timestamp;
 
-use crate::error::SHORT_RETRY;
+use super::SHORT_RETRY;
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum HistoryError {
@@ -31,6 +31,8 @@ pub enum HistoryError {
     Reversed { since: PastPoint, at: PastPoint },
     #[error("alarm {0} is from before the session was restored from a backup")]
     ForeignAlarm(u64),
+    #[error("the versions that were being read have been removed from the history meanwhile")]
+    Overtaken,
 }
 
 impl From<HistoryError> for Problem {
@@ -62,7 +64,7 @@ impl From<HistoryError> for Problem {
             HistoryError::Damaged(_) => problem(ProblemKind::NotInHistory)
                 .with_hint("the session itself is not affected, nor are the other parts of its history"),
             HistoryError::Reversed { .. } => problem(ProblemKind::InvalidQuery),
-            HistoryError::ForeignAlarm(_) => problem(ProblemKind::NotInHistory),
+            HistoryError::ForeignAlarm(_) | HistoryError::Overtaken => problem(ProblemKind::NotInHistory),
         }
     }
 }
