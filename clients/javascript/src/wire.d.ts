@@ -40,7 +40,7 @@ export interface components {
             feed?: components["schemas"]["FeedName"] | null;
             /** @description The time at which the update was sent, as an RFC 3339 string or milliseconds since the Unix epoch. It orders the values of `inputs`. With `update_id`, it also orders the values that the sender sets, and lets the server reject a duplicate that arrives after the ID has been forgotten. */
             timestamp?: (string | number) | null;
-            /** @description The sender's name. Together with `sequence` or `update_id` it forms an idempotency key, so that a retried update is applied only once. */
+            /** @description The sender's name, for alarms and the history. Together with `sequence` or `update_id` it forms an idempotency key, so that a retried update is applied only once. */
             source_node?: string | null;
             /** Format: int64 */
             sequence?: number | null;
@@ -357,6 +357,13 @@ export interface components {
              * @description How long the new state of an output must last before it becomes an alarm, in milliseconds. Default: `0`.
              */
             alarm_delay_ms?: number | null;
+            /** @description How long the session retains its log, for reads of past states. Implies `live`, and needs a store. */
+            history?: (number | string) | null;
+            /**
+             * Format: int64
+             * @description The limit on the size of the history. The whole of it counts toward the limits on stored bytes. Default: `268435456`.
+             */
+            history_bytes?: number | null;
             /** @description Whether the session stays open after it is solved, and accepts updates. Default: `false`. */
             live?: boolean | null;
             /** @description Whether validators certify the session's solutions. Implies `live`. Default: `false`. */
@@ -709,6 +716,32 @@ export interface components {
             outputs?: components["schemas"]["Output"][] | null;
             /** @description Applied after `outputs`. */
             limits?: components["schemas"]["LimitUpdate"][] | null;
+        };
+        /**
+         * @description New values for options of a live session. Those that are not given stay as they are.
+         * @example {
+         *       "alarm_dead_band": 0.5,
+         *       "history": "24h"
+         *     }
+         */
+        OptionsPatch: {
+            alarm_versions?: components["schemas"]["CheckedVersions"] | null;
+            /** Format: double */
+            alarm_dead_band?: number | null;
+            /**
+             * Format: int64
+             * @description With 0, the changes that are being delayed become alarms at once.
+             */
+            alarm_delay_ms?: number | null;
+            /** @description 0 deletes the history. A new one starts with the current version. */
+            history?: (number | string) | null;
+            /** Format: int64 */
+            history_bytes?: number | null;
+            /**
+             * Format: int64
+             * @description With 0, agents do not expire.
+             */
+            agent_time_to_live_ms?: number | null;
         };
         /**
          * @description Right-hand sides to solve for with a session's matrix.
@@ -1143,7 +1176,7 @@ export interface components {
             feed?: components["schemas"]["FeedName"] | null;
             /** @description The time at which the update was sent, as an RFC 3339 string or milliseconds since the Unix epoch. It orders the values of `inputs`. With `update_id`, it also orders the values that the sender sets, and lets the server reject a duplicate that arrives after the ID has been forgotten. */
             timestamp?: (string | number) | null;
-            /** @description The sender's name. Together with `sequence` or `update_id` it forms an idempotency key, so that a retried update is applied only once. */
+            /** @description The sender's name, for alarms and the history. Together with `sequence` or `update_id` it forms an idempotency key, so that a retried update is applied only once. */
             source_node?: string | null;
             /** Format: int64 */
             sequence?: number | null;
@@ -1369,7 +1402,7 @@ export interface components {
              * @description A URL that explains this kind of problem.
              * @enum {string}
              */
-            type: "/problems/malformed-body" | "/problems/invalid-request" | "/problems/invalid-system" | "/problems/unsuitable-method" | "/problems/invalid-query" | "/problems/unknown-session" | "/problems/unknown-index" | "/problems/unknown-name" | "/problems/not-found" | "/problems/method-not-allowed" | "/problems/not-acceptable" | "/problems/unsupported-media-type" | "/problems/body-too-large" | "/problems/body-timeout" | "/problems/too-many-sessions" | "/problems/busy" | "/problems/draining" | "/problems/insufficient-memory" | "/problems/solution-not-ready" | "/problems/invalid-costs" | "/problems/too-many-entries" | "/problems/stale-costs" | "/problems/idempotency-conflict" | "/problems/update-too-old" | "/problems/update-lost" | "/problems/version-not-reached" | "/problems/reported-costs" | "/problems/unknown-agent" | "/problems/invalid-signature" | "/problems/agent-conflict" | "/problems/too-many-agents" | "/problems/agent-removed" | "/problems/agent-list-read-only" | "/problems/not-live" | "/problems/session-ended" | "/problems/session-exists" | "/problems/stored-limit-reached" | "/problems/too-many-updates" | "/problems/authentication-required" | "/problems/invalid-credentials" | "/problems/insufficient-permissions" | "/problems/local-user-only" | "/problems/quota-exceeded" | "/problems/tenant-over-quota" | "/problems/issuer-unavailable" | "/problems/access-file-invalid" | "/problems/origin-not-allowed" | "/problems/host-not-allowed" | "/problems/upgrade-required" | "/problems/https-required" | "/problems/too-many-subscriptions" | "/problems/too-many-streams" | "/problems/store-unavailable" | "/problems/store-full" | "/problems/session-damaged" | "/problems/outcome-unknown" | "/problems/not-session-owner" | "/problems/owner-unreachable" | "/problems/lease-expired" | "/problems/upgrade-incomplete" | "/problems/not-certified" | "/problems/no-quorum" | "/problems/too-many-feeds" | "/problems/feed-exists" | "/problems/feed-damaged" | "/problems/follower-behind" | "/problems/feed-update-rejected" | "/problems/feed-gap" | "/problems/internal-error" | "/problems/max-iterations" | "/problems/breakdown" | "/problems/indefinite" | "/problems/diverged" | "/problems/stagnated" | "/problems/singular" | "/problems/precision-limit" | "/problems/unsuitable-preconditioner" | "/problems/memory-budget" | "/problems/corrupted";
+            type: "/problems/malformed-body" | "/problems/invalid-request" | "/problems/invalid-system" | "/problems/unsuitable-method" | "/problems/invalid-query" | "/problems/unknown-session" | "/problems/unknown-index" | "/problems/unknown-name" | "/problems/not-found" | "/problems/method-not-allowed" | "/problems/not-acceptable" | "/problems/unsupported-media-type" | "/problems/body-too-large" | "/problems/body-timeout" | "/problems/too-many-sessions" | "/problems/busy" | "/problems/draining" | "/problems/insufficient-memory" | "/problems/solution-not-ready" | "/problems/invalid-costs" | "/problems/too-many-entries" | "/problems/stale-costs" | "/problems/idempotency-conflict" | "/problems/update-too-old" | "/problems/update-lost" | "/problems/version-not-reached" | "/problems/not-in-history" | "/problems/reported-costs" | "/problems/unknown-agent" | "/problems/invalid-signature" | "/problems/agent-conflict" | "/problems/too-many-agents" | "/problems/agent-removed" | "/problems/agent-list-read-only" | "/problems/not-live" | "/problems/session-ended" | "/problems/session-exists" | "/problems/stored-limit-reached" | "/problems/too-many-updates" | "/problems/authentication-required" | "/problems/invalid-credentials" | "/problems/insufficient-permissions" | "/problems/local-user-only" | "/problems/quota-exceeded" | "/problems/tenant-over-quota" | "/problems/issuer-unavailable" | "/problems/access-file-invalid" | "/problems/origin-not-allowed" | "/problems/host-not-allowed" | "/problems/upgrade-required" | "/problems/https-required" | "/problems/too-many-subscriptions" | "/problems/too-many-streams" | "/problems/store-unavailable" | "/problems/store-full" | "/problems/session-damaged" | "/problems/outcome-unknown" | "/problems/not-session-owner" | "/problems/owner-unreachable" | "/problems/lease-expired" | "/problems/upgrade-incomplete" | "/problems/not-certified" | "/problems/no-quorum" | "/problems/too-many-feeds" | "/problems/feed-exists" | "/problems/feed-damaged" | "/problems/follower-behind" | "/problems/feed-update-rejected" | "/problems/feed-gap" | "/problems/internal-error" | "/problems/max-iterations" | "/problems/breakdown" | "/problems/indefinite" | "/problems/diverged" | "/problems/stagnated" | "/problems/singular" | "/problems/precision-limit" | "/problems/unsuitable-preconditioner" | "/problems/memory-budget" | "/problems/corrupted";
             title: string;
             /** Format: int64 */
             status: number;
@@ -1528,7 +1561,7 @@ export interface components {
              * @description A URL that explains this kind of problem.
              * @enum {string}
              */
-            type: "/problems/malformed-body" | "/problems/invalid-request" | "/problems/invalid-system" | "/problems/unsuitable-method" | "/problems/invalid-query" | "/problems/unknown-session" | "/problems/unknown-index" | "/problems/unknown-name" | "/problems/not-found" | "/problems/method-not-allowed" | "/problems/not-acceptable" | "/problems/unsupported-media-type" | "/problems/body-too-large" | "/problems/body-timeout" | "/problems/too-many-sessions" | "/problems/busy" | "/problems/draining" | "/problems/insufficient-memory" | "/problems/solution-not-ready" | "/problems/invalid-costs" | "/problems/too-many-entries" | "/problems/stale-costs" | "/problems/idempotency-conflict" | "/problems/update-too-old" | "/problems/update-lost" | "/problems/version-not-reached" | "/problems/reported-costs" | "/problems/unknown-agent" | "/problems/invalid-signature" | "/problems/agent-conflict" | "/problems/too-many-agents" | "/problems/agent-removed" | "/problems/agent-list-read-only" | "/problems/not-live" | "/problems/session-ended" | "/problems/session-exists" | "/problems/stored-limit-reached" | "/problems/too-many-updates" | "/problems/authentication-required" | "/problems/invalid-credentials" | "/problems/insufficient-permissions" | "/problems/local-user-only" | "/problems/quota-exceeded" | "/problems/tenant-over-quota" | "/problems/issuer-unavailable" | "/problems/access-file-invalid" | "/problems/origin-not-allowed" | "/problems/host-not-allowed" | "/problems/upgrade-required" | "/problems/https-required" | "/problems/too-many-subscriptions" | "/problems/too-many-streams" | "/problems/store-unavailable" | "/problems/store-full" | "/problems/session-damaged" | "/problems/outcome-unknown" | "/problems/not-session-owner" | "/problems/owner-unreachable" | "/problems/lease-expired" | "/problems/upgrade-incomplete" | "/problems/not-certified" | "/problems/no-quorum" | "/problems/too-many-feeds" | "/problems/feed-exists" | "/problems/feed-damaged" | "/problems/follower-behind" | "/problems/feed-update-rejected" | "/problems/feed-gap" | "/problems/internal-error" | "/problems/max-iterations" | "/problems/breakdown" | "/problems/indefinite" | "/problems/diverged" | "/problems/stagnated" | "/problems/singular" | "/problems/precision-limit" | "/problems/unsuitable-preconditioner" | "/problems/memory-budget" | "/problems/corrupted";
+            type: "/problems/malformed-body" | "/problems/invalid-request" | "/problems/invalid-system" | "/problems/unsuitable-method" | "/problems/invalid-query" | "/problems/unknown-session" | "/problems/unknown-index" | "/problems/unknown-name" | "/problems/not-found" | "/problems/method-not-allowed" | "/problems/not-acceptable" | "/problems/unsupported-media-type" | "/problems/body-too-large" | "/problems/body-timeout" | "/problems/too-many-sessions" | "/problems/busy" | "/problems/draining" | "/problems/insufficient-memory" | "/problems/solution-not-ready" | "/problems/invalid-costs" | "/problems/too-many-entries" | "/problems/stale-costs" | "/problems/idempotency-conflict" | "/problems/update-too-old" | "/problems/update-lost" | "/problems/version-not-reached" | "/problems/not-in-history" | "/problems/reported-costs" | "/problems/unknown-agent" | "/problems/invalid-signature" | "/problems/agent-conflict" | "/problems/too-many-agents" | "/problems/agent-removed" | "/problems/agent-list-read-only" | "/problems/not-live" | "/problems/session-ended" | "/problems/session-exists" | "/problems/stored-limit-reached" | "/problems/too-many-updates" | "/problems/authentication-required" | "/problems/invalid-credentials" | "/problems/insufficient-permissions" | "/problems/local-user-only" | "/problems/quota-exceeded" | "/problems/tenant-over-quota" | "/problems/issuer-unavailable" | "/problems/access-file-invalid" | "/problems/origin-not-allowed" | "/problems/host-not-allowed" | "/problems/upgrade-required" | "/problems/https-required" | "/problems/too-many-subscriptions" | "/problems/too-many-streams" | "/problems/store-unavailable" | "/problems/store-full" | "/problems/session-damaged" | "/problems/outcome-unknown" | "/problems/not-session-owner" | "/problems/owner-unreachable" | "/problems/lease-expired" | "/problems/upgrade-incomplete" | "/problems/not-certified" | "/problems/no-quorum" | "/problems/too-many-feeds" | "/problems/feed-exists" | "/problems/feed-damaged" | "/problems/follower-behind" | "/problems/feed-update-rejected" | "/problems/feed-gap" | "/problems/internal-error" | "/problems/max-iterations" | "/problems/breakdown" | "/problems/indefinite" | "/problems/diverged" | "/problems/stagnated" | "/problems/singular" | "/problems/precision-limit" | "/problems/unsuitable-preconditioner" | "/problems/memory-budget" | "/problems/corrupted";
             title: string;
             /** Format: int64 */
             status: number;
@@ -2227,7 +2260,7 @@ export interface components {
             system_version: components["schemas"]["SystemVersion"];
             /** @description When the server applied the update that produced this version. */
             time: components["schemas"]["Timestamp"];
-            /** @description The `source_node` of that update, if it had an idempotency key, or the agent of a report. */
+            /** @description The `source_node` of that update, or the agent of a report. */
             source?: string;
             /** @description The name of the edge or output. Present for the kinds `state` and `limit`. */
             output?: string;
@@ -2342,6 +2375,8 @@ export interface components {
             feeds?: components["schemas"]["FeedCursor"][];
             /** @description Whether all accepted updates would survive a restart. Absent if the session is not persisted. */
             durability?: components["schemas"]["SessionDurability"];
+            /** @description Absent if the session has no history. */
+            history?: components["schemas"]["HistoryStatus"];
             sequence: components["schemas"]["FrameSequence"];
             opened_at: components["schemas"]["Timestamp"];
             /** @description Time at which a client last updated, read or subscribed to the session. Status requests do not count. */
@@ -2378,6 +2413,18 @@ export interface components {
             tolerance: number;
             /** Format: int64 */
             flops: number;
+            /**
+             * Format: double
+             * @description Time that workers have spent on the session since it was opened or last restored.
+             * @default 0
+             */
+            solver_time_ms: number;
+            /**
+             * Format: double
+             * @description The share of one core that it has taken in about the last minute.
+             * @default 0
+             */
+            solver_load: number;
             /** Format: int64 */
             subscribers: number;
             /** Format: double */
@@ -2504,6 +2551,15 @@ export interface components {
         };
         /** @enum {string} */
         SessionDurability: "durable" | "pending";
+        /** @description How much of its past a session retains. */
+        HistoryStatus: {
+            /** Format: int64 */
+            duration_ms: number;
+            /** Format: int64 */
+            max_bytes: number;
+            /** @description The history includes the versions up to this one. Absent until the first has been stored. */
+            stored_version?: components["schemas"]["SystemVersion"];
+        };
         /** @description What a session has besides `A` and `b`. */
         NetworkStatus: {
             /** @description Whether the unknowns have labels. */
@@ -2922,6 +2978,126 @@ export interface components {
             doubtful_inputs?: number;
             /** @description In the order of `names`; without it, the edges and then the other outputs. */
             outputs: components["schemas"]["OutputValue"][];
+        };
+        /** @description One version in a session's history. It has one of `system`, `update`, `outputs` and `restored`. */
+        HistoryLine: {
+            system_version: components["schemas"]["SystemVersion"];
+            /** @description When the server applied the update. */
+            time: components["schemas"]["Timestamp"];
+            /** @description The `source_node` of the update, or the agent of a report. */
+            source?: string;
+            /** @description The name of the API key or token with which it was sent, unless it came through a feed. */
+            key_name?: string;
+            /** @description Present with `system` if the versions before this one are missing. */
+            follows_gap?: boolean;
+            /** @description Present if the session was restored with the same system, as after a failover. */
+            restored?: boolean;
+            /** @description What an agent has reported. `update` then has the result of the vote. */
+            report?: unknown;
+            /** @description The edits that were applied, in the form of a `CostUpdate`. */
+            update?: unknown;
+            /** @description New outputs, in the form of an `OutputsRequest`. */
+            outputs?: unknown;
+            /** @description With `system`: what decides whether later additions to entries of `A` cancel. */
+            rounding_errors?: unknown;
+            /** @description The whole system, in the form of a `System`. The first line has it, and so does a replacement. */
+            system?: unknown;
+        };
+        /** @description The result of replaying a history into a session. */
+        ReplaySummary: {
+            session_id: components["schemas"]["SessionName"];
+            /**
+             * Format: int64
+             * @description The number of systems and updates that were applied.
+             */
+            applied: number;
+            /** @description The version that the last of them has produced. */
+            system_version: components["schemas"]["SystemVersion"];
+        };
+        /** @description The changes of a system between two versions, ranked by their contributions to one output. */
+        CausesResponse: {
+            session_id: components["schemas"]["SessionName"];
+            before: components["schemas"]["OutputAtVersion"];
+            after: components["schemas"]["OutputAtVersion"];
+            /** @description In descending order of magnitude. Empty if the output is undetermined in either version. */
+            causes: components["schemas"]["Cause"][];
+            /**
+             * Format: int64
+             * @description The number of further causes, which `limit` has cut off.
+             */
+            omitted: number;
+            /**
+             * Format: double
+             * @description The sum of their contributions.
+             */
+            omitted_contribution: number;
+            /**
+             * Format: double
+             * @description All contributions add up to the change of the value, within this bound. Null if there is none.
+             */
+            error_bound: number | null;
+        };
+        /** @description An output in one version of its system. */
+        OutputAtVersion: {
+            system_version: components["schemas"]["SystemVersion"];
+            /** @description When that version was produced. */
+            time: components["schemas"]["Timestamp"];
+            output: components["schemas"]["OutputValue"];
+        };
+        /** @description One part of a system that has changed. */
+        Cause: {
+            kind: components["schemas"]["SubjectKind"];
+            /** @description The name of an input or an edge, or an entry such as `b[town]` or `A[2, 3]`. */
+            name: string;
+            /**
+             * Format: double
+             * @description Its earlier value, if it had one. That of an edge is its weight.
+             */
+            before?: number;
+            /**
+             * Format: double
+             * @description Its later value, if it still has one.
+             */
+            after?: number;
+            /**
+             * Format: double
+             * @description What the change has added to the output, in the units of that output.
+             */
+            contribution: number;
+            /** @description The version of the last update that has edited it. This field and the next three are absent if it has changed only as a side effect, as the edges of a removed node do. */
+            system_version?: components["schemas"]["SystemVersion"];
+            /** @description When the server applied the update. */
+            time?: components["schemas"]["Timestamp"];
+            /** @description The `source_node` of the update, or the agent of a report. */
+            source?: string;
+            /** @description The name of the API key or token with which it was sent, unless it came through a feed. */
+            key_name?: string;
+        };
+        /**
+         * @description The kinds of `Subject`.
+         * @enum {string}
+         */
+        SubjectKind: "input" | "b" | "edge" | "entry" | "other";
+        /** @description The options of a live session that can be changed. */
+        OptionsResponse: {
+            session_id: components["schemas"]["SessionName"];
+            alarm_versions: components["schemas"]["CheckedVersions"];
+            /** Format: double */
+            alarm_dead_band: number;
+            /** Format: int64 */
+            alarm_delay_ms: number;
+            /**
+             * Format: int64
+             * @description In milliseconds. 0 if the session has no history.
+             */
+            history: number;
+            /** Format: int64 */
+            history_bytes: number;
+            /**
+             * Format: int64
+             * @description 0 if agents do not expire.
+             */
+            agent_time_to_live_ms: number;
         };
         /** @description The solutions for several right-hand sides, all for one version of a session's `A`. */
         BlockSolveResponse: {
@@ -4889,6 +5065,7 @@ export type SocketRequest = components['schemas']['SocketRequest'];
 export type VerifyRequest = components['schemas']['VerifyRequest'];
 export type System = components['schemas']['System'];
 export type OutputsRequest = components['schemas']['OutputsRequest'];
+export type OptionsPatch = components['schemas']['OptionsPatch'];
 export type BlockSolveRequest = components['schemas']['BlockSolveRequest'];
 export type WhatIfRequest = components['schemas']['WhatIfRequest'];
 export type WhatIfCase = components['schemas']['WhatIfCase'];
@@ -4974,6 +5151,7 @@ export type AgentStatus = components['schemas']['AgentStatus'];
 export type SessionState = components['schemas']['SessionState'];
 export type FeedCursor = components['schemas']['FeedCursor'];
 export type SessionDurability = components['schemas']['SessionDurability'];
+export type HistoryStatus = components['schemas']['HistoryStatus'];
 export type NetworkStatus = components['schemas']['NetworkStatus'];
 export type ResidualTrend = components['schemas']['ResidualTrend'];
 export type TrendDirection = components['schemas']['TrendDirection'];
@@ -4997,6 +5175,13 @@ export type InputQuality = components['schemas']['InputQuality'];
 export type Reporter = components['schemas']['Reporter'];
 export type AlarmsResponse = components['schemas']['AlarmsResponse'];
 export type OutputsResponse = components['schemas']['OutputsResponse'];
+export type HistoryLine = components['schemas']['HistoryLine'];
+export type ReplaySummary = components['schemas']['ReplaySummary'];
+export type CausesResponse = components['schemas']['CausesResponse'];
+export type OutputAtVersion = components['schemas']['OutputAtVersion'];
+export type Cause = components['schemas']['Cause'];
+export type SubjectKind = components['schemas']['SubjectKind'];
+export type OptionsResponse = components['schemas']['OptionsResponse'];
 export type BlockSolveResponse = components['schemas']['BlockSolveResponse'];
 export type ColumnSolution = components['schemas']['ColumnSolution'];
 export type WhatIfLine = components['schemas']['WhatIfLine'];
