@@ -107,19 +107,19 @@ test('alarms waits until the updates have been checked, unless the session has e
 });
 
 test('a gap is an error, unless onMissed takes it', async () => {
-  // Each update changes the state of all 1,700 edges, so 6 updates raise 200 alarms more than a session retains.
+  // Each update changes the state of all 1,700 edges, so 10 updates raise 200 alarms more than are retained.
   const edges = Array(1700).fill({ from: 0, to: null, weight: 1, limit: 1 });
   const star = await connect(shared.url).network({ b: [0], edges });
-  for (const flow of [2, 0, 2, 0, 2, 0]) star.set(0, 1700 * flow);
-  assert.deepEqual(ids(await star.alarms({ after: 200 })), range(201, 10_200));
+  for (const flow of [2, 0, 2, 0, 2, 0, 2, 0, 2, 0]) star.set(0, 1700 * flow);
+  assert.deepEqual(ids(await star.alarms({ after: 200 })), range(201, 17_000));
 
   await assert.rejects(star.alarms(), { code: 'alarms-missed' });
   await assert.rejects(star.followAlarms({ after: 199 }).next(), { code: 'alarms-missed' });
 
   const gaps = [];
   const onMissed = async count => gaps.push([count, (await star.outputs({ names: ['0'] })).outputs[0].state]);
-  assert.deepEqual(ids(await star.alarms({ onMissed })), range(201, 10_200));
-  assert.deepEqual(ids(await take(star.followAlarms({ after: 50, onMissed }), 10_000)), range(201, 10_200));
+  assert.deepEqual(ids(await star.alarms({ onMissed })), range(201, 17_000));
+  assert.deepEqual(ids(await take(star.followAlarms({ after: 50, onMissed }), 16_800)), range(201, 17_000));
   assert.deepEqual(gaps, [
     [200, 'within'],
     [150, 'within'],

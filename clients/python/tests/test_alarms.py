@@ -27,8 +27,8 @@ from weir.types import Alarm
 Change = tuple[int, str | None, str | None]
 """The version, the output and the new state."""
 
-RETAINED_ALARMS = 10_000
 STAR_EDGES = 600
+RETAINED_ALARMS = 10_000 + 4 * STAR_EDGES
 BATCH_SIZE = 250
 VERSIONS_PER_EPOCH = 10**10
 
@@ -134,8 +134,8 @@ def test_dropped_alarms_raise_an_error_from_which_the_caller_continues(server: S
     system.set(0, 2 * STAR_EDGES)
     assert next(followed).id == 1
     system.set(0, 0)
-    toggle(system, 9)
-    total = 20 * STAR_EDGES
+    toggle(system, 11)
+    total = 24 * STAR_EDGES
     retained = list(range(total - RETAINED_ALARMS + 1, total + 1))
     wait_until(lambda: get_json(server.url, f"sessions/{system.session_id}/alarms?limit=0")["last_id"] == total)
 
@@ -280,7 +280,7 @@ def test_watch_warns_of_changes_that_the_server_has_dropped(server: Server) -> N
     with system.watch() as alerts:
         assert not next(alerts)
         with disconnected(alerts):
-            toggle(system, 9)
+            toggle(system, 11)
             system.alarms(after=2 * STAR_EDGES)
         with pytest.warns(weir.WeirWarning, match="missed"):
             next(alerts)
