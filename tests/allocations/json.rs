@@ -10,6 +10,7 @@ use weir_http::router::ALL_ROUTES_DOCUMENT;
 use weir_policy::ids::SessionName;
 use weir_protocol::agents::AgentRegistration;
 use weir_protocol::costs::{MAX_LINE_BYTES, read_body, read_input_values};
+use weir_protocol::live_options::OptionsPatch;
 use weir_protocol::network::outputs::OutputsRequest;
 use weir_protocol::queries::block::RightHandSides;
 use weir_protocol::queries::entries::EntriesRequest;
@@ -39,6 +40,7 @@ pub(crate) fn decoder(path: &str) -> Decode {
         "costs" => |body| drop(read_body(body, SessionName::new("a"))),
         "inputs" => |body| drop(read_input_values(body, SessionName::new("a").unwrap(), None)),
         "outputs" => |body| drop(OutputsRequest::from_json(body)),
+        "options" => |body| drop(OptionsPatch::from_json(body)),
         "stream" => |body| drop(Follow::from_json(body)),
         "solve" => |body| drop(RightHandSides::from_json(body)),
         "what-if" => |body| drop(WhatIfRequest::from_json(body)),

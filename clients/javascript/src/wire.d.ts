@@ -2415,16 +2415,14 @@ export interface components {
             flops: number;
             /**
              * Format: double
-             * @description Time that workers have spent on the session since it was opened or last restored.
-             * @default 0
+             * @description Time that workers have spent on the session since it was opened or last restored. Absent if 0.
              */
-            solver_time_ms: number;
+            solver_time_ms?: number;
             /**
              * Format: double
-             * @description The share of one core that it has taken in about the last minute.
-             * @default 0
+             * @description The share of one core that it has taken in about the last minute. Absent if 0.
              */
-            solver_load: number;
+            solver_load?: number;
             /** Format: int64 */
             subscribers: number;
             /** Format: double */

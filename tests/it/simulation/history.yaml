@@ -11,4 +11,4 @@ sessions:
 faults:
   - { at: 5 ms, kind: cost_storm, session: neighbor, rate: 200, duration: 200 ms }
   - { at: 10 ms, kind: crash, node: 0, duration: 400 ms }
-  - { at: 500 ms, kind: power_loss, node: 1, duration: 400 ms }
+  - { at: 100 ms, kind: power_loss, node: 1, duration: 400 ms }

@@ -127,11 +127,11 @@ pub struct SessionStatus {
     pub verification_state: VerificationStatus,
     pub tolerance: f64,
     pub flops: u64,
-    /// Time that workers have spent on the session since it was opened or last restored.
-    #[serde(default)]
+    /// Time that workers have spent on the session since it was opened or last restored. Absent if 0.
+    #[serde(default, skip_serializing_if = "is_default")]
     pub solver_time_ms: f64,
-    /// The share of one core that it has taken in about the last minute.
-    #[serde(default)]
+    /// The share of one core that it has taken in about the last minute. Absent if 0.
+    #[serde(default, skip_serializing_if = "is_default")]
     pub solver_load: f64,
     pub subscribers: usize,
     pub memory_usage_mb: f64,

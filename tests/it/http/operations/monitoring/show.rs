@@ -5,10 +5,11 @@ use std::process::{Command, Stdio};
 
 use serde_json::{Value, json};
 
-use crate::support::http::alarms::{open_lines, summary, switch};
+use crate::support::http::alarms::{excursions, open_lines, summary, switch};
 use crate::support::http::client::get;
-use crate::support::http::monitoring::{Scrape, WEIR, start, status};
+use crate::support::http::monitoring::{Scrape, WEIR, open, start, status};
 use crate::support::http::process::Process;
+use crate::support::wait::eventually;
 
 fn show(server: &Process, arguments: &[&str]) -> Command {
     let mut command = Command::new(WEIR);
@@ -63,12 +64,14 @@ fn show_follows_new_alarms() {
 fn status_names_the_busiest_session() {
     let server = start("", &[]);
     let session = open_lines(server.address, json!({}));
-    session
-        .apply_all(Vec::from_iter((0..2_000).map(|step| switch("L1", f64::from(10 + step % 2)))));
+    open(server.address, "quiet");
 
-    let (_, text) = status(&[&server.address.to_string(), "--json"], "");
-    let report: Value = text.parse().unwrap();
-    assert_eq!(report["busiest_sessions"][0]["session_id"], "grid", "{text}");
+    eventually("the session has had enough work", || {
+        session.apply_all(excursions(500));
+        let (_, text) = status(&[&server.address.to_string(), "--json"], "");
+        let report: Value = text.parse().unwrap();
+        (report["busiest_sessions"][0]["session_id"] == "grid").then_some(())
+    });
 }
 
 #[test]

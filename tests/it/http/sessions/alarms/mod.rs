@@ -172,13 +172,14 @@ fn reader_that_has_fallen_behind_the_log_learns_how_many_alarms_it_has_missed() 
     }
     assert_eq!(session.get("/alarms?after=10200")["last_id"], 10_200);
 
+    // The log has 10,000 places, and four more for the one output that has been violated.
     let page = session.get("/alarms?after=150&limit=2");
     assert_eq!(
         [&page["missed"], &page["alarms"][0]["id"], &page["alarms"][1]["id"]],
-        [50, 201, 202]
+        [46, 197, 198]
     );
     assert_eq!(page["alarms"].as_array().unwrap().len(), 2);
-    assert_eq!(session.get("/alarms?after=200")["missed"], 0);
+    assert_eq!(session.get("/alarms?after=196")["missed"], 0);
 }
 
 #[test]

@@ -93,7 +93,7 @@ fn watch_and_stream_that_are_behind_the_log_say_so() {
     assert_eq!(session.get("/alarms?after=10200")["last_id"], 10_200);
 
     let first = frames(&session, "alarms_after=0", "alarms").next().unwrap();
-    assert_eq!([&first["missed"], &first["alarms"][0]["id"]], [200, 201]);
+    assert_eq!([&first["missed"], &first["alarms"][0]["id"]], [196, 197]);
 
     let watch = frames(&session, &format!("outputs=limits&from_sequence={next}"), "outputs");
     let flags = watch.take(3).map(|frame| frame["missed_changes"] == true);
