@@ -205,6 +205,8 @@ pub enum Timer {
     AgentExpiry,
     /// A new state has lasted long enough to become an alarm.
     AlarmDelay,
+    /// A session with a history has run for its period without a checkpoint.
+    HistoryExpiry,
 }
 
 /// Residual norms of published states, for drift detection.

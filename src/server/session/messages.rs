@@ -14,6 +14,7 @@ use weir_policy::access::Tenant;
 use weir_policy::correction::Drift;
 use weir_policy::durability::Persistence;
 use weir_policy::epochs::EpochHistory;
+use weir_policy::history::HistorySpan;
 use weir_policy::idempotency::IdempotencyTable;
 use weir_policy::ids::{
     FeedPosition, FrameSequence, ProbeId, SessionId, SubscriptionId, SystemVersion,
@@ -71,6 +72,8 @@ pub struct RestoredState {
     pub accepted: IdempotencyTable,
     pub reports: Reports,
     pub alarms: AlarmLog,
+    /// That of the stored checkpoint, if the session has a history.
+    pub history_span: HistorySpan,
     /// The sequence number that precedes the first frame of this epoch.
     pub initial_sequence: FrameSequence,
     /// Sequence number of the last frame, if the previous epoch ended cleanly. Subscribers can then

@@ -17,7 +17,7 @@ use weir_protocol::storage::record::{
 use weir_protocol::stream::options::StreamOptions;
 use weir_protocol::values::timestamp::Timestamp;
 use weir_solver::advanced::{LinearSystem, Replay, SolverExt, SystemError};
-use weir_solver::{CsrMatrix, Network, Options};
+use weir_solver::{CsrMatrix, Options};
 use weir_store::StoredSession;
 
 use crate::messages::{ImportedState, RestoredState};
@@ -92,6 +92,7 @@ pub fn restore(
         mut epochs,
         checkpoint,
         alarms,
+        history,
         ..
     } = record;
     let Checkpoint {
@@ -144,6 +145,7 @@ pub fn restore(
         accepted,
         reports,
         alarms,
+        history_span: history.map(|history| history.span).unwrap_or_default(),
         initial_sequence: FrameSequence(initial_sequence),
         final_sequence: close_marker.map(|marker| marker.last_frame),
         unused_time: close_marker.and_then(|marker| marker.unused_time).unwrap_or_default(),
@@ -231,8 +233,8 @@ impl RecordReplay {
         Ok(Self { record: Box::new(record), system: Box::new(system) })
     }
 
-    pub(crate) fn network(&self) -> Option<&Network> {
-        self.system.network()
+    pub(crate) fn system(&self) -> &Replay {
+        &self.system
     }
 
     pub(crate) fn apply(mut self, update: &UpdateRecord) -> Result<Self, RecoveryError> {

@@ -281,7 +281,7 @@ mod tests {
 
     fn raised(states: &[(&str, LimitState)]) -> Event {
         let alarm = |&(output, state): &(&str, LimitState)| {
-            let cause = Cause { version: SystemVersion(1), time: second(0), source: None };
+            let cause = Cause::new(SystemVersion(1), second(0), None);
             Arc::new(Alarm {
                 output: Some(output.to_owned()),
                 state: Some(state),

@@ -38,8 +38,8 @@ pub use crate::network::alerts::{Alerts, Observation, WatchRules};
 pub use crate::network::labels::Labels;
 pub use crate::network::names::NoSuggestions;
 pub use crate::network::{
-    Applied, AssignedValue, EntryError, LimitChange, Replay, ReplayError, RoundingErrors, Subject,
-    SubjectKind, replay,
+    Applied, EntryError, LimitChange, Replay, ReplayError, RoundingErrors, Subject, SubjectKind,
+    SubjectState, replay,
 };
 pub use crate::sparse::assembly::{assemble, matrix_errors};
 pub use crate::sparse::csr::{LinearSystem, MatrixArrays, Rows, SystemError, SystemField};

@@ -41,7 +41,7 @@ use names::Names;
 pub use plan::Applied;
 pub use replay::{Replay, ReplayError, replay};
 pub use rounding::{EntryError, RoundingErrors};
-pub use subject::{AssignedValue, Subject, SubjectKind};
+pub use subject::{Subject, SubjectKind, SubjectState};
 use topology::Terminals;
 
 /// Labels for the unknowns of a system, named inputs and outputs, and optionally the edges that define it.

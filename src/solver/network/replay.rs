@@ -1,6 +1,8 @@
 //! Replays a log of updates on a system, without solving it.
 
-use super::{Network, RoundingErrors, apply_update};
+use std::borrow::Cow;
+
+use super::{Network, RoundingErrors, Subject, SubjectState, apply_update};
 use crate::error::Error;
 use crate::sparse::csr::LinearSystem;
 use crate::system::Storage;
@@ -61,9 +63,20 @@ impl Replay {
         apply_update(update, &mut self.storage, &mut self.network, &mut self.rounding).map(drop)
     }
 
-    /// Returns the current labels, edges, inputs and outputs, if the system has any.
-    pub fn network(&self) -> Option<&Network> {
-        self.network.as_ref()
+    /// Returns what defines `subject` now, or `None` if the system lacks it. O(log n), for each term of an input.
+    pub fn state_of(&self, subject: &Subject) -> Option<SubjectState> {
+        self.network().state_of(subject, &self.storage)
+    }
+
+    /// Returns the subjects that `update`, which has just been applied, may have changed. `None` stands for
+    /// any, because the removal of a node, for example, also removes its edges. O(edits · log n).
+    pub fn subjects_of(&self, update: &Update) -> Option<Vec<Subject>> {
+        self.network().subjects_of(update)
+    }
+
+    fn network(&self) -> Cow<'_, Network> {
+        let empty = || Cow::Owned(Network::empty(self.storage.order()));
+        self.network.as_ref().map_or_else(empty, Cow::Borrowed)
     }
 
     /// Returns what the updates have made of the arguments of [`new`](Self::new). O(nnz).

@@ -1,12 +1,11 @@
 //! [`Subject`]: a part of a system that an update can change, named as users know it.
 
-use std::borrow::Cow;
-
+use super::inputs::Place;
 use super::names::NoSuggestions;
 use super::{Direction, Network};
-use crate::types::input::InputEdits;
-use crate::types::network::{Coordinate, EdgeChange, Id};
-use crate::types::update::{Change, Update};
+use crate::system::Storage;
+use crate::types::network::{Coordinate, Id};
+use crate::types::update::Update;
 
 /// The kinds of [`Subject`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -33,79 +32,126 @@ pub struct Subject {
     pub kind: SubjectKind,
     /// The name of an input or an edge, or an entry such as `b[town]` or `A[2, 3]`.
     pub name: String,
+    /// The row of an entry, followed by its column if it is one of `A`.
+    nodes: Vec<String>,
 }
 
-/// What an edit sets its subject to. Repeating it changes nothing.
-#[derive(Debug, Clone, Copy, PartialEq)]
-pub enum AssignedValue {
-    /// That of an input or an entry.
-    Number(f64),
-    /// Those of an edge.
-    Edge(EdgeChange),
-}
-
-impl AssignedValue {
-    fn of(change: Change) -> Option<Self> {
-        match change {
-            Change::Set(value) => Some(Self::Number(value)),
-            Change::Add(_) => None,
-        }
-    }
-}
+/// All that defines a [`Subject`] in one version. It differs from that of another if the subject has changed.
+///
+/// Its numbers are listed under names, such as the labels of nodes, because a replacement can renumber those.
+#[derive(Debug, Clone, PartialEq)]
+pub struct SubjectState(Vec<(String, f64)>);
 
 impl Subject {
     pub(crate) fn new(kind: SubjectKind, name: &str) -> Self {
-        Self { kind, name: name.to_owned() }
+        Self { kind, name: name.to_owned(), nodes: vec![] }
     }
 
     pub(crate) fn of_b(row: &Id) -> Self {
-        Self { kind: SubjectKind::B, name: format!("b[{row}]") }
+        Self { kind: SubjectKind::B, name: format!("b[{row}]"), nodes: vec![row.to_string()] }
     }
 
     pub(crate) fn of_entry(row: &Id, col: &Id) -> Self {
-        Self { kind: SubjectKind::Entry, name: format!("A[{row}, {col}]") }
-    }
-
-    /// Returns the subjects that `update` edits in a system with this `network`, each with its value if the
-    /// edit is an assignment. O(edits · log n).
-    pub fn edited_by(
-        update: &Update,
-        network: Option<&Network>,
-    ) -> Vec<(Self, Option<AssignedValue>)> {
-        let _guard = NoSuggestions::begin();
-        let network = network.map_or_else(|| Cow::Owned(Network::empty(0)), Cow::Borrowed);
-        let mut subjects = network.edited_values(update);
-        let Some(edits) = update.network_edits() else { return subjects };
-
-        let edge = |id| {
-            let index = network.edge(id, Direction::Either).ok()?;
-            Some(Self::new(SubjectKind::Edge, network.output_name(index)))
-        };
-        let mut shifts = edits.shifts.iter().peekable();
-        for (position, (id, weight, offset)) in (0..).zip(&edits.edges) {
-            let shift = shifts.next_if(|(item, _)| *item == position).map(|(_, shift)| *shift);
-            let value = AssignedValue::Edge(EdgeChange { weight: *weight, shift, offset: *offset });
-            subjects.extend(edge(id).map(|edge| (edge, Some(value))));
-        }
-        let removed = edits.structure.remove_edges.iter().filter_map(edge);
-        let added =
-            edits.structure.add_edges.iter().map(|edge| Self::new(SubjectKind::Edge, &edge.name));
-        subjects.extend(removed.chain(added).map(|edge| (edge, None)));
-
-        let InputEdits { remove, add, set, .. } = &edits.inputs;
-        let input = |name: &String| Self::new(SubjectKind::Input, name);
-        let defined = add.iter().map(|input| &input.name);
-        subjects.extend(remove.iter().chain(defined).map(|name| (input(name), None)));
-        subjects.extend(
-            set.iter().map(|(name, value)| (input(name), Some(AssignedValue::Number(*value)))),
-        );
-        subjects
+        let nodes = vec![row.to_string(), col.to_string()];
+        Self { kind: SubjectKind::Entry, name: format!("A[{row}, {col}]"), nodes }
     }
 }
 
 impl Network {
+    /// Implements [`Replay::state_of`](super::Replay::state_of) for the `system` of this network.
+    pub(super) fn state_of(&self, subject: &Subject, system: &Storage) -> Option<SubjectState> {
+        let _guard = NoSuggestions::begin();
+        let node = |position: usize| self.unknown_from_text(&subject.nodes[position]).ok();
+        let value = match subject.kind {
+            SubjectKind::Input => return self.state_of_input(&subject.name),
+            SubjectKind::Edge => return self.state_of_edge(&subject.name),
+            SubjectKind::Other => return None,
+            SubjectKind::B => {
+                let row = node(0)?;
+                let b = self.edges.as_ref().map_or(system.b(), |edges| &edges.injection[..]);
+                self.inputs.own(&Place::B(row as u32)).unwrap_or(b[row])
+            }
+            SubjectKind::Entry => {
+                let row = node(0)?;
+                let col = node(1)?;
+                let own = self.inputs.own(&Place::Entry(row as u32, col as u32));
+                own.or(system.get(row, col)).unwrap_or(0.0)
+            }
+        };
+        Some(SubjectState(vec![(String::new(), value)]))
+    }
+
+    fn state_of_input(&self, name: &str) -> Option<SubjectState> {
+        let label = |node: &u32| self.label(*node as usize);
+        let describe = |(place, coefficient): &(Place, f64)| match place {
+            Place::B(row) => (Subject::of_b(&label(row)).name, *coefficient),
+            Place::Entry(row, col) => {
+                (Subject::of_entry(&label(row), &label(col)).name, *coefficient)
+            }
+            Place::Edge(edge) => (edge.to_string(), *coefficient),
+        };
+
+        let declared = self.inputs.get(name)?;
+        let mut numbers = Vec::from_iter(declared.terms.iter().map(describe));
+        numbers.sort_by(|(place, _), (other, _)| place.cmp(other));
+        numbers.push((String::new(), declared.value));
+        Some(SubjectState(numbers))
+    }
+
+    /// Returns the state of the edge `name`, with its ends, of which a grounded one has no label.
+    /// The weight is last.
+    fn state_of_edge(&self, name: &str) -> Option<SubjectState> {
+        let edges = self.edges.as_ref()?;
+        let index = self.find_output(name)?;
+        let values = edges.values.get(index)?;
+        let describe = |node: u32| {
+            let label = (node != edges.ground()).then(|| self.label(node as usize).to_string());
+            (label.unwrap_or_default(), 0.0)
+        };
+
+        let ends = edges.topology.ends[index].map(describe);
+        let values =
+            [values.offset, values.shift, values.weight].map(|value| (String::new(), value));
+        Some(SubjectState(ends.into_iter().chain(values).collect()))
+    }
+
+    /// Returns whether both networks have the edge `name`, and it differs at most in its weight.
+    pub(crate) fn has_same_edge_but_for_weight(&self, other: &Self, name: &str) -> bool {
+        let without_weight = |network: &Self| {
+            let SubjectState(mut numbers) = network.state_of_edge(name)?;
+            numbers.pop();
+            Some(numbers)
+        };
+        without_weight(self).is_some_and(|own| Some(own) == without_weight(other))
+    }
+
+    /// Implements [`Replay::subjects_of`](super::Replay::subjects_of).
+    pub(super) fn subjects_of(&self, update: &Update) -> Option<Vec<Subject>> {
+        let _guard = NoSuggestions::begin();
+        let mut subjects = self.edited_entries(update);
+        let Some(edits) = update.network_edits() else { return Some(subjects) };
+        let redefines_inputs = !(edits.inputs.add.is_empty() && edits.inputs.remove.is_empty());
+        if redefines_inputs || edits.structure.first_field().is_some() {
+            return None;
+        }
+
+        for (id, ..) in &edits.edges {
+            let index = self.edge(id, Direction::Either).ok()?;
+            subjects.push(Subject::new(SubjectKind::Edge, self.output_name(index)));
+        }
+        for (name, _) in &edits.inputs.set {
+            subjects.push(Subject::new(SubjectKind::Input, name));
+            for (place, _) in self.inputs.get(name)?.terms.iter() {
+                if let Place::Edge(edge) = place {
+                    subjects.push(Subject::new(SubjectKind::Edge, edge));
+                }
+            }
+        }
+        Some(subjects)
+    }
+
     /// Returns the entries of `b` and `A` that `update` edits.
-    fn edited_values(&self, update: &Update) -> Vec<(Subject, Option<AssignedValue>)> {
+    fn edited_entries(&self, update: &Update) -> Vec<Subject> {
         let id = |index: usize| match self.labels().and_then(|labels| labels.get(index)) {
             Some(label) => Id::from(label.as_str()),
             None => Id::Index(index),
@@ -131,10 +177,6 @@ impl Network {
         }
 
         let entries = entries.iter().map(|[row, col]| Subject::of_entry(row, col));
-        let changes = edits_of_b
-            .iter()
-            .map(|edit| edit.change)
-            .chain(edits_of_matrix.iter().map(|edit| edit.change));
-        rows.iter().map(Subject::of_b).chain(entries).zip(changes.map(AssignedValue::of)).collect()
+        rows.iter().map(Subject::of_b).chain(entries).collect()
     }
 }

@@ -18,6 +18,7 @@ use crate::network::names::NoSuggestions;
 use crate::network::outputs::OutputValue;
 use crate::network::{Network, Subject, SubjectKind};
 use crate::types::cancel::CancelToken;
+use crate::types::error_bound::BoundKind;
 use crate::types::network::Id;
 
 /// The relative rounding error that is assumed of a term.
@@ -64,6 +65,8 @@ struct Term<'a> {
     /// The values of the subject in the earlier and the later system, as far as this term knows them.
     values: [Option<f64>; 2],
     amount: f64,
+    /// What `amount` would be if nothing in it cancelled, as `x` does at both ends of a heavy edge.
+    scale: f64,
 }
 
 /// One of the two systems. The vectors are indexed by its own nodes, followed by ground.
@@ -80,25 +83,26 @@ struct Side<'a> {
 /// by their labels, and edges and inputs by their names. Costs one solve and O(nnz log nnz).
 ///
 /// # Errors
-/// Fails if either system lacks the output, an iterative solve fails, or `cancel` is triggered.
+/// Fails if either system lacks the output and it is not an edge of the other, if an iterative solve fails,
+/// or if `cancel` is triggered.
 pub fn explain(
     earlier: &WhatIf,
     later: &WhatIf,
     output: &str,
     cancel: &CancelToken,
 ) -> Result<Explanation, Error> {
-    let read = |system: &WhatIf| -> Result<_, Error> {
-        let index = system.network().output(&Id::from(output))?;
-        Ok((index, system.base.read(|reading| reading.value(index))))
-    };
-    let (_, before) = read(earlier)?;
-    let (index, after) = read(later)?;
+    let (_, before) = read_output(earlier, later.network(), output)?;
+    let (index, after) = read_output(later, earlier.network(), output)?;
     let mut error_bound = before.error_bound + after.error_bound;
     let Some((old_value, new_value)) = before.value.zip(after.value) else {
         return Ok(Explanation { before, after, contributions: vec![], error_bound });
     };
 
-    let sides = Side::pair(&earlier.base, &later.base, later.adjoint(index, cancel)?);
+    let z = match index {
+        Some(index) => later.adjoint(index, cancel)?,
+        None => vec![0.0; later.base.x.len()],
+    };
+    let sides = Side::pair(&earlier.base, &later.base, z);
     let mut terms = all_terms(&sides, output);
     terms.sort_by_key(|term| term.key);
 
@@ -115,12 +119,36 @@ pub fn explain(
 
     let explained: f64 = contributions.iter().map(|contribution| contribution.amount).sum();
     let amount = new_value - old_value - explained;
-    if amount.abs() > error_bound {
+    let rounding = TERM_ERROR * terms.iter().map(|term| term.scale).sum::<f64>();
+    if amount.abs() > error_bound + rounding {
         let subject = Subject::new(SubjectKind::Other, "other changes");
         contributions.push(Contribution { subject, before: None, after: None, amount });
+    } else if amount.abs() > error_bound {
+        error_bound += amount.abs();
     }
     contributions.sort_by(|one, other| other.amount.abs().total_cmp(&one.amount.abs()));
     Ok(Explanation { before, after, contributions, error_bound })
+}
+
+/// Returns the index and the value of an output. An edge that only the `other` network has carries no flow.
+fn read_output(
+    system: &WhatIf,
+    other: &Network,
+    name: &str,
+) -> Result<(Option<usize>, OutputValue), Error> {
+    let is_edge_of_other = other.find_output(name).is_some_and(|index| index < other.edge_count());
+    if is_edge_of_other && system.network().find_output(name).is_none() {
+        let no_flow = OutputValue {
+            value: Some(0.0),
+            error_bound: 0.0,
+            error_bound_kind: BoundKind::Proven,
+            ..OutputValue::cleared(name.to_owned())
+        };
+        return Ok((None, no_flow));
+    }
+
+    let index = system.network().output(&Id::from(name))?;
+    Ok((Some(index), system.base.read(|reading| reading.value(index))))
 }
 
 /// Returns the terms of both systems.
@@ -139,7 +167,7 @@ fn all_terms<'a>([earlier, later]: &[Side<'a>; 2], output: &str) -> Vec<Term<'a>
         if let Key::Edge(edge) = term.key
             && let Some(input) = switches.get(edge)
         {
-            *term = Term { key: Key::Input(input), values: [None; 2], amount: term.amount };
+            *term = Term { key: Key::Input(input), values: [None; 2], ..*term };
         }
     }
     terms
@@ -169,11 +197,12 @@ fn add_reconnections<'a>(earlier: &Side<'a>, later: &Side<'a>, terms: &mut Vec<T
     for (island, edge) in reconnecting {
         let group = &islands.groups[island];
         let amount = earlier.z[group.pin as usize] * group.island.imbalance;
-        terms.push(Term { key: Key::Edge(network.output_name(edge)), values: [None; 2], amount });
+        let key = Key::Edge(network.output_name(edge));
+        terms.push(Term { key, values: [None; 2], amount, scale: amount.abs() });
     }
 }
 
-/// Returns the input, such as a breaker, for each edge whose weight has changed only through inputs.
+/// Returns the input, such as a breaker, for each edge that has changed only through inputs.
 fn switching_inputs<'a>(earlier: &Network, later: &'a Network) -> BTreeMap<&'a str, &'a str> {
     let old_values = BTreeMap::from_iter(earlier.inputs());
     let mut switches = BTreeMap::new();
@@ -184,6 +213,7 @@ fn switching_inputs<'a>(earlier: &Network, later: &'a Network) -> BTreeMap<&'a s
         for (place, _) in declared.terms.iter() {
             if let Place::Edge(edge) = place
                 && earlier.inputs.own(place) == later.inputs.own(place)
+                && earlier.has_same_edge_but_for_weight(later, edge)
             {
                 switches.insert(&**edge, name);
             }
@@ -232,10 +262,11 @@ impl<'a> Side<'a> {
     }
 
     fn term(&self, key: Key<'a>, value: f64, amount: f64) -> Term<'a> {
+        let scale = amount.abs();
         if self.is_later {
-            Term { key, values: [None, Some(value)], amount }
+            Term { key, values: [None, Some(value)], amount, scale }
         } else {
-            Term { key, values: [Some(value), None], amount: -amount }
+            Term { key, values: [Some(value), None], amount: -amount, scale }
         }
     }
 
@@ -288,9 +319,14 @@ impl<'a> Side<'a> {
         for (edge, (ends, values)) in edges.topology.ends.iter().zip(&edges.values).enumerate() {
             let name = network.output_name(edge);
             let [from, to] = ends.map(|node| node as usize);
-            let share = f64::from(name == output) - (self.z[from] - self.z[to]);
+            let own_share = f64::from(name == output);
+            let share = own_share - (self.z[from] - self.z[to]);
             let amount = share * values.flow(self.x[from], self.x[to]);
-            terms.push(self.term(Key::Edge(name), values.weight, amount));
+
+            let share_scale = own_share + self.z[from].abs() + self.z[to].abs();
+            let x_scale = self.x[from].abs() + self.x[to].abs();
+            let scale = share_scale * (values.weight.abs() * x_scale + values.offset_scale());
+            terms.push(Term { scale, ..self.term(Key::Edge(name), values.weight, amount) });
         }
     }
 }

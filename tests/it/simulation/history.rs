@@ -1,11 +1,13 @@
-//! A history that a server has exported, as the traffic of a scenario.
+//! Histories under faults, and an exported one as the traffic of a scenario.
 
 use std::fs;
 use std::path::Path;
 use std::process::Command;
 
 use serde_json::{Value, json};
+use weir_policy::invariants::Invariant;
 
+use super::run;
 use crate::support::http::history::RecordedLines;
 use crate::support::http::process::Process;
 
@@ -45,4 +47,30 @@ fn exported_history_is_replayed_under_faults() {
     let late = json!({"time": "2200-01-01T00:00:00Z", "system": last["system"]});
     let (code, output) = simulate(folder.path(), &format!("{history}{late}\n"));
     assert!(code == Some(2) && output.contains("raise `time_limit`"), "{output}");
+}
+
+#[test]
+fn wrong_clock_expires_no_history() {
+    // Each crash leads to a checkpoint. The first has a wrong clock, and the second a correct one.
+    for kind in ["clock_ahead", "clock_behind"] {
+        let scenario = format!(
+            "
+name: a clock is wrong by more than the period
+time_limit: 60 s
+node: {{ store: {{}} }}
+sessions:
+  - name: grid
+    system: {{ kind: network, buses: 6 }}
+    history: 60 s
+    costs: {{ starts_at: 1 ms, every: 2 s, updates: 24, burst: 6, magnitude: 0.5 }}
+faults:
+  - {{ at: 1 s, kind: {kind}, duration: 3 s }}
+  - {{ at: 3 s, kind: crash, duration: 100 ms }}
+  - {{ at: 5 s, kind: crash, duration: 100 ms }}
+"
+        );
+        let findings = run(&scenario, 1).findings;
+        assert_eq!(findings.violations, [], "{kind}");
+        assert!(findings.check_counts.contains_key(&Invariant::HistoryIsExact));
+    }
 }

@@ -160,8 +160,7 @@ pub(super) fn outputs() -> WatchedOutputs {
 
 fn alarms() -> AlarmList {
     let time = Timestamp { unix_microseconds: 1_758_310_011_605_000 };
-    let cause =
-        alarms::Cause { version: SystemVersion(40), time, source: Some("rtu-4".to_owned()) };
+    let cause = alarms::Cause::new(SystemVersion(40), time, Some("rtu-4".to_owned()));
     let alarm = Alarm { id: 813, ..Alarm::of_state(outputs().outputs.remove(0), cause) };
     let checked_version = Some(SystemVersion(41));
     AlarmList { alarms: vec![alarm.into()], missed: 0, last_id: 813, checked_version }

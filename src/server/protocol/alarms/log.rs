@@ -24,7 +24,8 @@ pub struct AlarmLog {
     /// The outputs whose latest alarm has another state than `within`.
     states: BTreeMap<String, LimitState>,
     is_unsolved: bool,
-    /// The update of the latest version, until that has been checked. The next owner checks it instead.
+    /// The update of the latest version, until that has been checked and no alarm is being delayed. The next
+    /// owner checks it instead.
     pub unchecked: Option<Cause>,
     /// The number of alarms at which the oldest is dropped. It is stored only as the length of a full log.
     capacity: usize,
@@ -195,7 +196,7 @@ mod tests {
     use crate::values::timestamp::Timestamp;
 
     fn alarm(output: &str, state: LimitState) -> Alarm {
-        let cause = Cause { version: SystemVersion(1), time: Timestamp::default(), source: None };
+        let cause = Cause::new(SystemVersion(1), Timestamp::default(), None);
         Alarm {
             output: Some(output.to_owned()),
             state: Some(state),
@@ -235,7 +236,7 @@ mod tests {
         }
 
         assert_eq!(log.dropped(), 0);
-        let cause = Cause { version: SystemVersion(9), time: Timestamp::default(), source: None };
+        let cause = Cause::new(SystemVersion(9), Timestamp::default(), None);
         assert_eq!(log.active(&cause), [Arc::clone(&log.recent()[0])]);
     }
 }

@@ -41,6 +41,10 @@ pub struct Alarm {
     pub kind: AlarmKind,
     /// The version at which the change happened.
     pub system_version: SystemVersion,
+    /// Present if the change may have happened as early as this version. Only `alarm_versions=latest`
+    /// and `alarm_delay_ms` lead to that.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub earliest_version: Option<SystemVersion>,
     /// When the server applied the update that produced this version.
     pub time: Timestamp,
     /// The `source_node` of that update, or the agent of a report.
@@ -91,15 +95,29 @@ pub struct Cause {
     pub version: SystemVersion,
     pub time: Timestamp,
     pub source: Option<String>,
+    /// The first of the versions before this one whose changes of state are not in the log, if any.
+    pub earliest: Option<SystemVersion>,
+}
+
+impl Cause {
+    pub fn new(version: SystemVersion, time: Timestamp, source: Option<String>) -> Self {
+        Self { version, time, source, earliest: None }
+    }
+
+    /// Returns the first version that may have caused a change.
+    pub fn first_version(&self) -> SystemVersion {
+        self.earliest.unwrap_or(self.version)
+    }
 }
 
 impl Alarm {
     /// Creates an alarm without details. The log gives it its `id`.
-    pub fn new(kind: AlarmKind, Cause { version, time, source }: Cause) -> Self {
+    pub fn new(kind: AlarmKind, Cause { version, time, source, earliest }: Cause) -> Self {
         Self {
             id: 0,
             kind,
             system_version: version,
+            earliest_version: earliest,
             time,
             source,
             output: None,
@@ -165,6 +183,11 @@ impl Alarm {
             }
             (AlarmKind::Solved, ..) => "there is a solution again".to_owned(),
         }
+    }
+
+    /// Returns the first version at which the change may have happened.
+    pub fn first_version(&self) -> SystemVersion {
+        self.earliest_version.unwrap_or(self.system_version)
     }
 
     /// Returns the name and the new state of the output, if the alarm reports a change of state.

@@ -49,8 +49,8 @@ pub struct Cause {
     pub after: Option<f64>,
     /// What the change has added to the output, in the units of that output.
     pub contribution: f64,
-    /// The version of the last update that has edited it. This field and the next three are absent if
-    /// it has changed only as a side effect, as the edges of a removed node do.
+    /// The version of the last update or replacement that has changed it. This field and the next three are
+    /// absent for the kind `other`, and for a change within a gap of the history.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub system_version: Option<SystemVersion>,
     #[serde(flatten)]

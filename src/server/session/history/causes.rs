@@ -7,13 +7,14 @@ use weir_policy::request_memory::Reservation;
 use weir_protocol::history::{Cause, CausesResponse, OutputAtVersion, PastPoint, Provenance};
 use weir_protocol::problem::ProblemKind;
 use weir_protocol::values::timestamp::Timestamp;
-use weir_solver::advanced::{AssignedValue, Contribution, Explanation, Subject, explain};
+use weir_solver::advanced::{Contribution, Explanation, Subject, SubjectState, explain};
 use weir_solver::{CsrMatrix, Network, Options, WhatIf};
 
-use super::{Entry, EntryKind, HistoryError, HistoryReader, PastState};
+use super::past::Step;
+use super::{HistoryError, HistoryReader, PastState};
 use crate::error::NodeError;
 
-/// Memory for remembering the last edit of one subject, with long names.
+/// Memory for remembering the last change of one subject, with long names.
 const BYTES_PER_SUBJECT: u64 = 1_024;
 /// Memory for the term and the contribution of one entry, edge or input.
 const BYTES_PER_TERM: u64 = 256;
@@ -29,49 +30,43 @@ pub struct CausesQuery {
     pub alarm: Option<(u64, Timestamp)>,
 }
 
-/// The last version that has edited each subject. Meters repeat their values, and a repetition does not count.
+/// The last version that has changed each of some subjects. A meter that repeats its value changes nothing,
+/// and neither does a replacement that has the same value.
+struct LastChanges(BTreeMap<Subject, LastChange>);
+
 #[derive(Default)]
-struct LastEdits {
-    by_subject: BTreeMap<Subject, LastEdit>,
-    /// The last replacement, which has edited everything that later updates have not.
-    replacement: Option<(SystemVersion, Provenance)>,
+struct LastChange {
+    state: Option<SubjectState>,
+    origin: Option<(SystemVersion, Provenance)>,
 }
 
-struct LastEdit {
-    origin: (SystemVersion, Provenance),
-    value: Option<AssignedValue>,
-}
+impl LastChanges {
+    fn of(contributions: &[Contribution]) -> Self {
+        let unchanged = |found: &Contribution| (found.subject.clone(), LastChange::default());
+        Self(contributions.iter().map(unchanged).collect())
+    }
 
-impl LastEdits {
-    fn record(&mut self, entry: &Entry, network: Option<&Network>) {
-        let edit = || (entry.version, entry.provenance.clone());
-        match &entry.kind {
-            EntryKind::Update(update) => {
-                for (subject, value) in Subject::edited_by(&update.delta, network) {
-                    let last_value = self.by_subject.get(&subject).and_then(|last| last.value);
-                    if value.is_none() || value != last_value {
-                        self.by_subject.insert(subject, LastEdit { origin: edit(), value });
-                    }
-                }
+    fn record(&mut self, Step { system, update, origin }: Step<'_>) {
+        let edited = update.and_then(|update| system.subjects_of(update));
+        for subject in edited.unwrap_or_else(|| self.0.keys().cloned().collect()) {
+            let Some(last) = self.0.get_mut(&subject) else { continue };
+            let state = system.state_of(&subject);
+            if state != last.state {
+                let origin = origin.map(|(version, provenance)| (version, provenance.clone()));
+                *last = LastChange { state, origin };
             }
-            EntryKind::System { follows_gap, .. } => {
-                self.by_subject.clear();
-                self.replacement = (!follows_gap).then(edit);
-            }
-            EntryKind::Restore => {}
         }
     }
 
     fn describe(&self, Contribution { subject, before, after, amount }: Contribution) -> Cause {
-        let origin = self.by_subject.get(&subject).map(|last| &last.origin);
-        let (system_version, provenance) = origin.or(self.replacement.as_ref()).cloned().unzip();
-        let Subject { kind, name } = subject;
+        let (system_version, provenance) = self.0[&subject].origin.clone().unzip();
+        let Subject { kind, name, .. } = subject;
         Cause { kind, name, before, after, contribution: amount, system_version, provenance }
     }
 }
 
 impl HistoryReader {
-    /// Answers `query`. It costs the replay between both points, and up to two
+    /// Answers `query`. It costs two replays up to the later point, and up to two
     /// factorizations. `reserve_solver` adds a solver to a reservation, and returns the limit for its factors.
     ///
     /// # Errors
@@ -79,7 +74,6 @@ impl HistoryReader {
     pub fn causes(
         &mut self,
         query: &CausesQuery,
-        mut edit_memory: Reservation,
         reserve_solver: impl Fn(&mut Reservation, &CsrMatrix) -> Result<u64, NodeError>,
     ) -> Result<CausesResponse, NodeError> {
         let earlier = self.state_at(query.since)?;
@@ -87,12 +81,8 @@ impl HistoryReader {
             return Err(HistoryError::Reversed { since: query.since, at: query.at }.into());
         }
 
-        let mut edits = LastEdits::default();
         self.memory.grow(earlier.record.encoding_bytes())?;
-        let later = self.advance(Some(earlier.clone()), query.at, |entry, network| {
-            edits.record(entry, network);
-            Ok(edit_memory.resize(BYTES_PER_SUBJECT * edits.by_subject.len() as u64)?)
-        })?;
+        let later = self.advance(Some(earlier.clone()), query.at, |_| {})?;
         // A restored backup numbers its versions from the start.
         if let Some((id, time)) = query.alarm
             && !PastPoint::Time(time).includes(later.version(), later.provenance.time)
@@ -108,17 +98,37 @@ impl HistoryReader {
             explain(&earlier, &later, &query.output, &self.cancel).map_err(name_the_output)?;
 
         let omitted = contributions.split_off(query.limit.min(contributions.len()));
+        let changes = self.last_changes(&contributions, before_at.0, after_at.0)?;
         let at_version =
             |(system_version, time), output| OutputAtVersion { system_version, time, output };
         Ok(CausesResponse {
             session_id: query.session,
             before: at_version(before_at, before),
             after: at_version(after_at, after),
-            causes: contributions.into_iter().map(|found| edits.describe(found)).collect(),
+            causes: contributions.into_iter().map(|found| changes.describe(found)).collect(),
             omitted: omitted.len(),
             omitted_contribution: omitted.iter().map(|found| found.amount).sum::<f64>() + 0.0,
             error_bound,
         })
+    }
+
+    /// Replays the versions up to `at` again, now that the subjects that matter are known.
+    fn last_changes(
+        &mut self,
+        contributions: &[Contribution],
+        since: SystemVersion,
+        at: SystemVersion,
+    ) -> Result<LastChanges, NodeError> {
+        self.memory.grow(BYTES_PER_SUBJECT * contributions.len() as u64)?;
+        let mut changes = LastChanges::of(contributions);
+        self.seek(PastPoint::Version(since))?;
+        self.advance(None, PastPoint::Version(at), |step| {
+            changes.record(Step {
+                origin: step.origin.filter(|(version, _)| *version > since),
+                ..step
+            });
+        })?;
+        Ok(changes)
     }
 
     fn factorize(

@@ -98,7 +98,7 @@ impl HistoryReader {
         self.latest
     }
 
-    /// Skips the segments that end at or before `point`. Call it before the first read.
+    /// Starts again, after the segments that end at or before `point`.
     ///
     /// # Errors
     /// Fails if the store does.
@@ -108,6 +108,9 @@ impl HistoryReader {
         };
         let ends = self.history.segments()?.into_iter().map(|segment| segment.end);
         self.next_log = NextLog::After(ends.take_while(is_before).last());
+        self.records.clear();
+        self.entries.clear();
+        self.decoded = None;
         Ok(())
     }
 
@@ -213,7 +216,8 @@ impl HistoryReader {
     fn decode_checkpoint(&mut self) -> Result<(), HistoryError> {
         let Some(bytes) = self.records.pop_front() else { return Ok(()) };
         let mut record = SessionRecord::from_bytes(self.session, &bytes).map_err(damaged)?;
-        let Some(CheckpointHistory { provenance, restored_from, unlogged }) = record.history.take()
+        let Some(CheckpointHistory { provenance, restored_from, unlogged, .. }) =
+            record.history.take()
         else {
             // This log is from before the history was turned on.
             self.records.clear();

@@ -11,8 +11,8 @@ use weir_protocol::queries::inputs::InputStatus;
 use weir_protocol::queries::system::SystemSnapshot;
 use weir_protocol::status::SessionStatus;
 use weir_protocol::storage::record::{Checkpoint, SessionRecord};
-use weir_solver::advanced::{Labels, SolverExt};
-use weir_solver::{CancelToken, Network, Options, OutputSelection};
+use weir_solver::advanced::{Labels, Replay, SolverExt};
+use weir_solver::{CancelToken, Network, Options, OutputSelection, Update};
 
 use super::{Entry, EntryKind, HistoryError, HistoryReader};
 use crate::error::NodeError;
@@ -32,6 +32,16 @@ pub struct PastState {
     pub provenance: Provenance,
 }
 
+/// One change during a replay.
+pub(super) struct Step<'a> {
+    /// The system after the change.
+    pub system: &'a Replay,
+    /// `None` for a whole system.
+    pub update: Option<&'a Update>,
+    /// The version and its provenance. They are unknown if the change includes missing versions.
+    pub origin: Option<(SystemVersion, &'a Provenance)>,
+}
+
 impl HistoryReader {
     /// Replays the state at `point`, from the last checkpoint before it.
     ///
@@ -39,7 +49,7 @@ impl HistoryReader {
     /// Fails like [`peek`](Self::peek), or if the history lacks that state.
     pub fn state_at(&mut self, point: PastPoint) -> Result<PastState, NodeError> {
         self.seek(point)?;
-        self.advance(None, point, |_, _| Ok(()))
+        self.advance(None, point, |_| {})
     }
 
     /// Returns the reservation, which covers the last state.
@@ -48,28 +58,36 @@ impl HistoryReader {
     }
 
     /// Continues from `earlier`, which is the state after the entries so far, to `point`. `observe`
-    /// receives each entry with the network before it.
+    /// receives each new system or update, once it has been applied.
     pub(super) fn advance(
         &mut self,
         earlier: Option<PastState>,
         point: PastPoint,
-        mut observe: impl FnMut(&Entry, Option<&Network>) -> Result<(), NodeError>,
+        mut observe: impl FnMut(Step<'_>),
     ) -> Result<PastState, NodeError> {
         let begin = |PastState { record, provenance }| {
             Ok::<_, HistoryError>((RecordReplay::new(record)?, provenance))
         };
         let mut state = earlier.map(begin).transpose()?;
 
-        while let Some(entry) = self.next_until(point)? {
-            observe(&entry, state.as_ref().and_then(|(replay, _)| replay.network()))?;
-            let Entry { version, provenance, kind } = entry;
+        while let Some(Entry { version, provenance, kind }) = self.next_until(point)? {
+            let origin = Some((version, &provenance));
             let replay = match (kind, state) {
-                (EntryKind::System { record, .. }, _) => RecordReplay::new(*record),
-                (EntryKind::Update(update), Some((replay, _))) => replay.apply(&update),
-                (EntryKind::Restore, Some((replay, _))) => Ok(replay.restored_as(version)),
+                (EntryKind::System { record, follows_gap }, _) => {
+                    let replay = RecordReplay::new(*record).map_err(HistoryError::from)?;
+                    let origin = origin.filter(|_| !follows_gap);
+                    observe(Step { system: replay.system(), update: None, origin });
+                    replay
+                }
+                (EntryKind::Update(update), Some((replay, _))) => {
+                    let replay = replay.apply(&update).map_err(HistoryError::from)?;
+                    observe(Step { system: replay.system(), update: Some(&update.delta), origin });
+                    replay
+                }
+                (EntryKind::Restore, Some((replay, _))) => replay.restored_as(version),
                 (_, None) => unreachable!("the first entry is a system"),
             };
-            state = Some((replay.map_err(HistoryError::from)?, provenance));
+            state = Some((replay, provenance));
         }
 
         let Some((replay, provenance)) = state else {

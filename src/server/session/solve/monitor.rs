@@ -88,7 +88,7 @@ impl Solve {
             has_limits: has_limits || !log.states().is_empty(),
             states: log.states().clone().into(),
             is_unsolved: log.is_unsolved(),
-            cause: Some(log.unchecked.clone().unwrap_or(Cause { version, time, source: None })),
+            cause: Some(log.unchecked.clone().unwrap_or(Cause::new(version, time, None))),
             ..Monitor::default()
         };
         self.monitor.invalidate();
@@ -118,9 +118,18 @@ impl Solve {
         self.monitor.checked_version
     }
 
-    /// Returns the update of the current version, unless that has been checked.
-    pub(crate) fn unchecked_cause(&self) -> Option<Cause> {
-        self.monitor.pending.and_then(|_| self.monitor.cause.clone())
+    /// Returns the update of the current version, if the next owner would have to check that. It would also
+    /// have to find the delayed alarms again, of which the oldest is from the version `delayed_since`.
+    pub(crate) fn unchecked_cause(&self, delayed_since: Option<SystemVersion>) -> Option<Cause> {
+        let is_unchecked = self.monitor.pending.is_some() || delayed_since.is_some();
+        let cause = self.monitor.cause.as_ref().filter(|_| is_unchecked)?.clone();
+        Some(match delayed_since {
+            // Other senders have caused some of those alarms.
+            Some(first) if first < cause.version => {
+                Cause { source: None, earliest: Some(first), ..cause }
+            }
+            Some(_) | None => cause,
+        })
     }
 
     /// Takes the alarms since the last call. They have no IDs yet.
@@ -142,10 +151,12 @@ impl Solve {
         let first = monitor.unchecked_span.map_or(now, |(first, _)| first);
         monitor.unchecked_span = Some((first, now));
 
-        let cause = Cause { version, time: wall_time, source: update.sender.map(str::to_owned) };
+        let cause = Cause::new(version, wall_time, update.sender.map(str::to_owned));
         let alarms = update.limits.into_iter().map(|change| Alarm::of_limit(change, cause.clone()));
         monitor.raised.extend(alarms);
-        monitor.cause = Some(cause);
+
+        let skipped = monitor.pending.and(monitor.cause.as_ref()).map(Cause::first_version);
+        monitor.cause = Some(Cause { earliest: skipped, ..cause });
         monitor.pending = Some(Precision::Iterate);
     }
 

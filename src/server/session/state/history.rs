@@ -5,19 +5,27 @@
 //! durable, and every checkpoint carries the ones that are not. `crate::history` reads the result.
 
 use std::collections::VecDeque;
+use std::time::Duration;
 
+use weir_policy::history::HistorySpan;
 use weir_policy::ids::SystemVersion;
 use weir_policy::stored_bytes::network_edit_bytes;
 use weir_protocol::history::Provenance;
 use weir_protocol::retention::HistoryStatus;
 use weir_protocol::status::whole_milliseconds;
 use weir_protocol::storage::record::{CheckpointHistory, UpdateRecord};
+use weir_runtime::moment::Moment;
 
+use crate::effect::{Effect, Timer};
+use crate::messages::RestoredState;
 use crate::solve::QuantumReport;
 use crate::state::State;
 use crate::update_log::StateDurability;
 
 pub(crate) struct HistoryWriter {
+    /// The span as it was at the moment `started`, on this node.
+    span: HistorySpan,
+    started: Moment,
     /// The latest version, and who has produced it.
     version: SystemVersion,
     provenance: Provenance,
@@ -33,22 +41,29 @@ pub(crate) struct HistoryWriter {
 }
 
 impl HistoryWriter {
-    /// Starts with the next checkpoint. `restored_from` is the version that `version` continues, if the
-    /// session has just been restored.
-    pub(crate) fn new(
-        version: SystemVersion,
-        provenance: Provenance,
-        restored_from: Option<SystemVersion>,
-    ) -> Self {
+    /// Starts a history with the next checkpoint, which has this `version`.
+    pub(crate) fn new(version: SystemVersion, provenance: Provenance, now: Moment) -> Self {
         Self {
+            span: HistorySpan { first_version: version, run_time: Duration::ZERO },
+            started: now,
             version,
             provenance,
-            restored_from,
+            restored_from: None,
             unconfirmed: VecDeque::new(),
             bytes: 0,
             writes: VecDeque::new(),
             stored_version: None,
-            unlogged_system: restored_from.is_none().then_some(version),
+            unlogged_system: Some(version),
+        }
+    }
+
+    /// Continues the history of a `restored` session instead.
+    pub(crate) fn continuing(self, restored: &RestoredState) -> Self {
+        Self {
+            span: restored.history_span,
+            restored_from: Some(restored.durable_version),
+            unlogged_system: None,
+            ..self
         }
     }
 
@@ -71,15 +86,6 @@ impl HistoryWriter {
         }
     }
 
-    /// Returns what a checkpoint of the latest version must carry. O(unconfirmed updates).
-    pub(crate) fn for_checkpoint(&self) -> CheckpointHistory {
-        CheckpointHistory {
-            provenance: self.provenance.clone(),
-            restored_from: self.restored_from,
-            unlogged: self.unconfirmed.iter().cloned().collect(),
-        }
-    }
-
     pub(crate) fn memory_bytes(&self) -> u64 {
         self.bytes
     }
@@ -96,6 +102,28 @@ fn memory_bytes(update: &UpdateRecord) -> u64 {
 }
 
 impl State {
+    /// Returns what a checkpoint of the latest version must carry, and plans the next one.
+    /// O(unconfirmed updates).
+    pub(super) fn history_for_checkpoint(&mut self) -> Option<CheckpointHistory> {
+        let (history, retention) = self.history.as_mut().zip(self.stream.history)?;
+        let run_time = history.span.run_time + self.now.since(history.started);
+        self.effects.push(Effect::SetTimer(Timer::HistoryExpiry, retention.expiry_interval()));
+        Some(CheckpointHistory {
+            span: HistorySpan { run_time, ..history.span },
+            provenance: history.provenance.clone(),
+            restored_from: history.restored_from,
+            unlogged: history.unconfirmed.iter().cloned().collect(),
+        })
+    }
+
+    /// Takes a checkpoint. Without it, a quiet session would retain its updates until they fill a segment.
+    pub(super) fn on_history_expiry(&mut self) {
+        if self.history.is_some() && self.is_running() && !self.eviction.is_in_progress() {
+            self.log.request_checkpoint();
+            self.request_quantum();
+        }
+    }
+
     /// Notes that the last write includes the latest version. Call it after each write of updates or a
     /// checkpoint.
     pub(super) fn mark_history_sent(&mut self) {

@@ -332,8 +332,11 @@ impl State {
         summary.count_agents(&solve);
 
         let history = (stream.has_history() && durability.is_some()).then(|| {
-            let restored_from = restored.as_ref().map(|restored| restored.durable_version);
-            HistoryWriter::new(published.system_version, Provenance::at(wall), restored_from)
+            let history = HistoryWriter::new(published.system_version, Provenance::at(wall), now);
+            match &restored {
+                Some(restored) => history.continuing(restored),
+                None => history,
+            }
         });
         let earlier = match &restored {
             Some(restored) => EarlierUse::of_restored(restored, wall),
@@ -435,6 +438,7 @@ impl State {
             Input::TimerFired(Timer::Linger) => self.request_end(EndReason::SubscriberDisconnected),
             Input::TimerFired(Timer::StoreRetry) => self.retry_store(),
             Input::TimerFired(Timer::AlarmDelay) => self.on_alarm_delay(),
+            Input::TimerFired(Timer::HistoryExpiry) => self.on_history_expiry(),
             Input::TimerFired(Timer::AgentExpiry) => unreachable!("it arrives as `ExpiryCheck`"),
             Input::ExpiryCheck(node) => self.on_expiry_check(node),
         }

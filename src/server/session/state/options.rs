@@ -34,7 +34,7 @@ impl State {
         } else if self.history.is_none() {
             let provenance = Provenance::at(self.clock.node_time(self.now));
             self.history =
-                Some(HistoryWriter::new(self.published.system_version, provenance, None));
+                Some(HistoryWriter::new(self.published.system_version, provenance, self.now));
         }
         if options.alarms.delay.is_zero() {
             self.flush_delayed_alarms();

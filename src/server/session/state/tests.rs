@@ -38,6 +38,8 @@ enum Worker {
 struct TestSession {
     state: State,
     now: Moment,
+    /// When each timer is due.
+    timers: BTreeMap<Timer, Moment>,
     setups: VecDeque<Box<SetupJob>>,
     ended: Option<SessionEnded>,
     memory_reports: Vec<u64>,
@@ -101,6 +103,7 @@ impl TestSession {
         let mut session = Self {
             state: State::new(seed, context),
             now: Moment::default(),
+            timers: BTreeMap::new(),
             setups: VecDeque::new(),
             ended: None,
             memory_reports: vec![],
@@ -144,6 +147,9 @@ impl TestSession {
                 match effect {
                     Effect::RunQuantum(quantum) => inputs.push_back(self.run(*quantum)),
                     Effect::RunSetup(job, _) => self.setups.push_back(job),
+                    Effect::SetTimer(timer, delay) => {
+                        self.timers.insert(timer, self.now.after(delay));
+                    }
                     Effect::Ended(ended) => self.ended = Some(ended),
                     Effect::MemoryChanged(bytes) => self.memory_reports.push(bytes),
                     Effect::ReplyToUpdates(reply_to, reply) => drop(reply_to.send(reply)),
@@ -548,4 +554,50 @@ fn updates_that_keep_arriving_wait_for_a_check_of_the_latest_state() {
         solve.awaits_check()
     });
     assert_eq!(waits, [false, false, true]);
+}
+
+impl TestSession {
+    fn set_history(&mut self, period: Duration) {
+        let changes = weir_protocol::live_options::OptionChanges {
+            history: Some(period),
+            ..Default::default()
+        };
+        let (reply_to, mut reply) = oneshot::channel();
+        self.dispatch([Input::Query { query: Query::ChangeOptions(changes), reply_to }]);
+        assert!(matches!(reply.try_recv(), Ok(Ok(_))));
+    }
+
+    /// Lets the pending `timer` fire.
+    fn wait_for(&mut self, timer: Timer) {
+        self.now = self.timers.remove(&timer).expect("the timer is set");
+        self.dispatch([Input::TimerFired(timer)]);
+    }
+
+    /// Returns the first version and the run time of the history in the stored checkpoint.
+    fn stored_span(&self) -> (u64, Duration) {
+        let checkpoint = &self.stored.as_ref().unwrap().checkpoint;
+        let record =
+            weir_protocol::storage::record::SessionRecord::from_bytes(id(), checkpoint).unwrap();
+        let span = record.history.unwrap().span;
+        (span.first_version.0, span.run_time)
+    }
+}
+
+#[test]
+fn quiet_history_ages_through_restarts_and_starts_again_after_it_was_off() {
+    let period = Duration::from_hours(1);
+    let mut session = with_limit(Default::default());
+    session.add_to(0);
+    session.set_history(period);
+    session.add_to(0);
+    session.wait_for(Timer::HistoryExpiry);
+    assert_eq!(session.stored_span(), (1, period));
+
+    let mut session = session.restart();
+    session.wait_for(Timer::HistoryExpiry);
+    assert_eq!(session.stored_span(), (1, 2 * period));
+
+    session.set_history(Duration::ZERO);
+    session.set_history(period);
+    assert_eq!(session.stored_span(), (session.version(), Duration::ZERO));
 }

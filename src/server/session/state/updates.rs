@@ -13,7 +13,6 @@ use crate::error::NodeError;
 use crate::messages::UpdateVerdicts;
 use crate::solve::{QuantumReport, SourcedUpdate, UpdateVerdict};
 use crate::state::State;
-use crate::state::history::HistoryWriter;
 use crate::state::lifecycle::Lifecycle;
 use crate::update_log::{FailureResponse, StoreEvent};
 
@@ -120,7 +119,7 @@ impl State {
 
     pub(super) fn persist_checkpoint(&mut self, checkpoint: Checkpoint) {
         if self.log.durability().is_some() {
-            let history = self.history.as_ref().map(HistoryWriter::for_checkpoint);
+            let history = self.history_for_checkpoint();
             let record = SessionRecord { history, ..self.to_record(checkpoint) };
             self.log.persist_checkpoint(record, self.now, &mut self.effects);
             self.mark_history_sent();

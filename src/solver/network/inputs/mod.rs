@@ -108,6 +108,10 @@ impl Inputs {
         self.declared.iter().map(|(name, declared)| (&**name, declared))
     }
 
+    pub(crate) fn get(&self, name: &str) -> Option<&Declared> {
+        self.declared.get(name)
+    }
+
     /// Returns the own value at `place`, if it depends on an input.
     pub(crate) fn own(&self, place: &Place) -> Option<f64> {
         self.dependents.get(place).map(|dependent| dependent.own)

@@ -1,7 +1,7 @@
 //! Explanations of changes, compared with systems in which only one thing has changed.
 
 use super::{Table, TestRng};
-use crate::advanced::{Explanation, Subject, SubjectKind, explain};
+use crate::advanced::{Explanation, Replay, RoundingErrors, SubjectKind, explain};
 use crate::*;
 
 fn explained(solver: &mut Solver, update: &Update, output: &str) -> Explanation {
@@ -26,8 +26,12 @@ fn contributions_of_the_edited_subjects_add_up_to_the_change() {
         let mut solver = table.solver();
         let old_injection = table.injection.clone();
         let update = table.edit(random, 2.0);
-        let edits = Subject::edited_by(&update, solver.network());
-        let edited = Vec::from_iter(edits.into_iter().map(|(subject, _)| subject));
+        let [earlier, mut later] = [(); 2].map(|()| {
+            let network = solver.network().unwrap();
+            Replay::new(network.system().unwrap(), Some(network.clone()), RoundingErrors::default())
+        });
+        later.apply(&update).unwrap();
+        let edited = later.subjects_of(&update);
 
         let Explanation { before, after, contributions, error_bound } =
             explained(&mut solver, &update, "e0");
@@ -36,7 +40,10 @@ fn contributions_of_the_edited_subjects_add_up_to_the_change() {
         assert!((after - before - sum).abs() <= error_bound && error_bound < 1e-9, "seed {seed}");
 
         for found in contributions.iter().filter(|found| found.amount.abs() > 1e-9) {
-            assert!(edited.contains(&found.subject), "seed {seed}: {found:?}");
+            let subject = &found.subject;
+            let is_edited = edited.as_ref().is_none_or(|edited| edited.contains(subject));
+            let has_changed = earlier.state_of(subject) != later.state_of(subject);
+            assert!(is_edited && has_changed, "seed {seed}: {found:?}");
             if found.subject.kind == SubjectKind::B && table.islands().is_empty() {
                 let node: usize =
                     found.subject.name.trim_matches(['b', '[', 'n', ']']).parse().unwrap();
@@ -50,6 +57,22 @@ fn contributions_of_the_edited_subjects_add_up_to_the_change() {
         }
     }
     assert!(compared > 50, "{compared}");
+}
+
+#[test]
+fn rounding_error_of_a_heavy_edge_is_no_contribution() {
+    for seed in 0..300 {
+        let mut solver = Table::random(&mut TestRng::seeded(seed), 2.0).solver();
+        let weight = 10_f64.powi(8 + (seed % 6) as i32);
+        let Explanation { before, after, contributions, error_bound } =
+            explained(&mut solver, Update::new().set_edge("e0", weight), "e0");
+        let Some((before, after)) = before.value.zip(after.value) else { continue };
+
+        let sum: f64 = contributions.iter().map(|found| found.amount).sum();
+        assert!((after - before - sum).abs() <= error_bound, "seed {seed}");
+        let is_named = contributions.iter().all(|found| found.subject.name == "e0");
+        assert!(is_named, "seed {seed}: {contributions:?}");
+    }
 }
 
 #[test]
@@ -77,6 +100,12 @@ fn breaker_takes_the_place_of_its_edge() {
     assert_eq!(amounts(&explained(&mut solver, &growth, "L2")), [("b[farm]", 7.0), ("L3", 0.0)]);
     let removal = explained(&mut solver, Update::new().remove_node("farm"), "L2");
     assert_eq!(amounts(&removal), [("L3", -7.0)]);
+
+    let addition =
+        explained(&mut solver, Update::new().add_edge(Edge::to_ground("L4", 0, 1.0)), "L4");
+    assert_eq!((addition.before.value, amounts(&addition)), (Some(0.0), vec![("L4", 55.0)]));
+    let removal = explained(&mut solver, Update::new().remove_edge("L4"), "L4");
+    assert_eq!((removal.after.value, amounts(&removal)), (Some(0.0), vec![("L4", -55.0)]));
 }
 
 #[test]

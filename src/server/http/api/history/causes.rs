@@ -7,7 +7,6 @@ use schemars::JsonSchema;
 use serde::Deserialize;
 use weir_policy::access::Permission;
 use weir_policy::ids::{SessionId, SystemVersion};
-use weir_policy::request_memory::Purpose;
 use weir_protocol::alarms::Alarm;
 use weir_protocol::history::{CausesResponse, PastPoint, PointParam};
 use weir_protocol::json::to_reserved_vec;
@@ -40,7 +39,8 @@ struct CausesParams {
     output: Option<String>,
     /// With `output`: the later version or time. By default, it is the current version.
     at: Option<PointParam>,
-    /// The earlier version or time. By default, it is the version before the later one.
+    /// The earlier version or time. By default, it is the version before the later one, or before the
+    /// `earliest_version` of the alarm.
     since: Option<PointParam>,
     /// Maximum number of causes to return.
     #[schemars(range(max = MAX_CAUSES), extend("default" = DEFAULT_CAUSES))]
@@ -113,15 +113,15 @@ async fn get_causes(
 ) -> Result<HttpResponse, HttpProblem> {
     negotiate(&request, &["application/json"])?;
     let name = parse_session_name(&path)?;
-    let (subject, since, limit) = query(&request).read(CausesParams::validate)?;
+    let (subject, mut since, limit) = query(&request).read(CausesParams::validate)?;
     let session = access.authorize_session(name).await?;
 
     let (output, at, alarm) = match subject {
         Subject::Output(output, at) => (output, at, None),
         Subject::Alarm(id) => {
-            let (output, Alarm { system_version, time, .. }) =
-                find_alarm(&access, session, id).await?;
-            (output, Some(PastPoint::Version(system_version)), Some((id, time)))
+            let (output, alarm) = find_alarm(&access, session, id).await?;
+            since = since.or(alarm.earliest_version.map(point_before));
+            (output, Some(PastPoint::Version(alarm.system_version)), Some((id, alarm.time)))
         }
     };
     let at = match at {
@@ -133,26 +133,29 @@ async fn get_causes(
     };
     let since = match (since, at) {
         (Some(since), _) => since,
-        // The first version of a session has no predecessor, and so no causes.
-        (None, PastPoint::Version(version)) if version.0 > 0 => PastPoint::Before(version),
+        (None, PastPoint::Version(version)) => point_before(version),
         (None, _) => at,
     };
     let query = CausesQuery { session: name, output, at, since, limit, alarm };
 
     let guard = CancelOnDrop::default();
     let decoder = RequestDecoder::clone(&access.decoder);
-    let edit_memory = access.node.reservation(Purpose::Response);
     let (text, memory) =
         read_history(&access, session, Some(at), guard.token(), move |mut reader, _| {
             let reserve_solver =
                 |memory: &mut _, matrix: &_| Ok(decoder.reserve_solver(memory, matrix)?);
-            let response = reader.causes(&query, edit_memory, reserve_solver)?;
+            let response = reader.causes(&query, reserve_solver)?;
             let mut memory = reader.into_memory();
             Ok((to_reserved_vec(&response, &mut memory)?, memory))
         })
         .await?;
     access.revalidate().await?;
     Ok(reserved_response(&access, json_head(), text, memory, ()))
+}
+
+/// The first version of a session has no predecessor, and so no causes.
+fn point_before(version: SystemVersion) -> PastPoint {
+    if version.0 > 0 { PastPoint::Before(version) } else { PastPoint::Version(version) }
 }
 
 /// Returns the output of an alarm, and the alarm.

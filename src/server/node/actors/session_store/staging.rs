@@ -6,7 +6,6 @@ use weir_policy::ids::SessionId;
 use weir_protocol::storage::record::{
     CloseMarker, LoggedUpdates, SessionRecord, close_marker_to_bytes, updates_to_bytes,
 };
-use weir_protocol::values::timestamp::Timestamp;
 use weir_session::messages::{Persist, StoreWrite};
 use weir_store::{StorageError, StorageWrite};
 
@@ -43,7 +42,7 @@ impl SessionStore {
             StoreWrite::Checkpoint(record) => {
                 self.sticky_errors.remove(&session);
                 self.unwritten.expect(session);
-                encode_checkpoint(session, ticket, &record, self.environment.clock.wall())
+                encode_checkpoint(session, ticket, &record)
             }
             StoreWrite::Close(marker) => {
                 let marker = encode_close_marker(session, marker);
@@ -68,26 +67,24 @@ impl SessionStore {
     }
 }
 
-fn encode_checkpoint(
-    session: SessionId,
-    ticket: u64,
-    record: &SessionRecord,
-    now: Timestamp,
-) -> StorageWrite {
+fn encode_checkpoint(session: SessionId, ticket: u64, record: &SessionRecord) -> StorageWrite {
     let version = record.checkpoint.version;
-    let microseconds = |time: Timestamp| time.unix_microseconds.max(0).cast_unsigned();
-    let time = microseconds(record.history.as_ref().map_or(now, |history| history.provenance.time));
-    let end = SegmentEnd { version, ticket, time };
+    let archive = record.stream.history.map(|retention| {
+        // A history that has been turned off drops all segments, whatever their times.
+        let history = record.history.as_ref();
+        let time = history.map_or(0, |history| history.provenance.time.unix_microseconds);
+        Archive {
+            end: SegmentEnd { version, ticket, time: time.max(0).cast_unsigned() },
+            retention,
+            span: history.map(|history| history.span).unwrap_or_default(),
+        }
+    });
     StorageWrite::Checkpoint {
         session,
         epoch: durability::epoch_of(version.0),
         version,
         record: record.to_bytes(),
-        archive: record.stream.history.map(|retention| Archive {
-            end,
-            retention,
-            now: microseconds(now),
-        }),
+        archive,
     }
 }
 

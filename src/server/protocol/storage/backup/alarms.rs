@@ -25,6 +25,8 @@ struct BackupAlarm {
     id: u64,
     kind: AlarmKind,
     system_version: u64,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    earliest_version: Option<u64>,
     /// In microseconds since the Unix epoch.
     time: i64,
     source: Option<String>,
@@ -61,6 +63,7 @@ impl BackupAlarm {
             id: alarm.id,
             kind: alarm.kind,
             system_version: alarm.system_version.0,
+            earliest_version: alarm.earliest_version.map(|version| version.0),
             time: alarm.time.unix_microseconds,
             source: alarm.source.clone(),
             output: alarm.output.clone(),
@@ -82,6 +85,7 @@ impl BackupAlarm {
             id: self.id,
             kind: self.kind,
             system_version: SystemVersion(self.system_version),
+            earliest_version: self.earliest_version.map(SystemVersion),
             time: Timestamp { unix_microseconds: self.time },
             source: self.source,
             output: self.output,

@@ -43,6 +43,8 @@ struct StoredCause<'a> {
     time: i64,
     #[serde(borrow)]
     source: Option<&'a str>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    earliest: Option<u64>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -114,8 +116,13 @@ impl<'a> StoredNewAlarms<'a> {
 }
 
 impl<'a> StoredCause<'a> {
-    fn new(Cause { version, time, source }: &'a Cause) -> Self {
-        Self { version: version.0, time: time.unix_microseconds, source: source.as_deref() }
+    fn new(Cause { version, time, source, earliest }: &'a Cause) -> Self {
+        Self {
+            version: version.0,
+            time: time.unix_microseconds,
+            source: source.as_deref(),
+            earliest: earliest.map(|version| version.0),
+        }
     }
 
     fn decode(self) -> Cause {
@@ -123,6 +130,7 @@ impl<'a> StoredCause<'a> {
             version: SystemVersion(self.version),
             time: Timestamp { unix_microseconds: self.time },
             source: self.source.map(str::to_owned),
+            earliest: self.earliest.map(SystemVersion),
         }
     }
 }
@@ -136,6 +144,7 @@ impl<'a> StoredAlarm<'a> {
                 version: alarm.system_version.0,
                 time: alarm.time.unix_microseconds,
                 source: alarm.source.as_deref(),
+                earliest: alarm.earliest_version.map(|version| version.0),
             },
             sequence: alarm.sequence.map(|sequence| sequence.0),
             output: alarm.output.as_deref(),
@@ -150,7 +159,7 @@ impl<'a> StoredAlarm<'a> {
     }
 
     fn decode(self) -> Arc<Alarm> {
-        let Cause { version, time, source } = self.cause.decode();
+        let Cause { version, time, source, earliest } = self.cause.decode();
         let (error_bound, error_bound_kind) = self.bound.unzip();
         let (min, max) = self.limits;
         let (previous_min, previous_max) = self.previous_limits;
@@ -158,6 +167,7 @@ impl<'a> StoredAlarm<'a> {
             id: self.id,
             kind: self.kind,
             system_version: version,
+            earliest_version: earliest,
             time,
             source,
             output: self.output.map(str::to_owned),

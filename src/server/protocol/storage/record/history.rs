@@ -1,7 +1,7 @@
 //! What records contain for a session's history.
 
 use serde::{Deserialize, Serialize};
-use weir_policy::history::Retention;
+use weir_policy::history::{HistorySpan, Retention};
 use weir_policy::ids::SystemVersion;
 
 use super::updates::StoredUpdate;
@@ -28,6 +28,10 @@ pub(super) struct StoredProvenance<'a> {
 
 #[derive(Serialize, Deserialize)]
 pub(super) struct StoredHistory<'a> {
+    #[serde(default)]
+    first_version: u64,
+    #[serde(default)]
+    run_time: Nanoseconds,
     #[serde(borrow)]
     provenance: StoredProvenance<'a>,
     restored_from: Option<u64>,
@@ -60,9 +64,11 @@ impl<'a> StoredProvenance<'a> {
 
 impl<'a> StoredHistory<'a> {
     pub(super) fn new(
-        CheckpointHistory { provenance, restored_from, unlogged }: &'a CheckpointHistory,
+        CheckpointHistory { span, provenance, restored_from, unlogged }: &'a CheckpointHistory,
     ) -> Self {
         Self {
+            first_version: span.first_version.0,
+            run_time: span.run_time.into(),
             provenance: StoredProvenance::new(provenance),
             restored_from: restored_from.map(|version| version.0),
             unlogged: unlogged.iter().map(StoredUpdate::from_record).collect(),
@@ -71,6 +77,10 @@ impl<'a> StoredHistory<'a> {
 
     pub(super) fn decode(self) -> Result<CheckpointHistory, RecordError> {
         Ok(CheckpointHistory {
+            span: HistorySpan {
+                first_version: SystemVersion(self.first_version),
+                run_time: self.run_time.into(),
+            },
             provenance: self.provenance.decode(),
             restored_from: self.restored_from.map(SystemVersion),
             unlogged: self

@@ -54,6 +54,7 @@ pub use roster::{roster_from_bytes, roster_to_bytes};
 pub use updates::{LoggedUpdates, updates_from_bytes, updates_to_bytes};
 use weir_policy::access::Tenant;
 use weir_policy::epochs::EpochHistory;
+use weir_policy::history::HistorySpan;
 use weir_policy::idempotency::{AppliedUpdate, Content, IdempotencyTable};
 use weir_policy::ids::{SessionId, SystemVersion, UpdateSource};
 use weir_policy::reports::{CostReport, Reports};
@@ -92,6 +93,7 @@ pub struct SessionRecord {
 /// What connects a checkpoint to the log before it.
 #[derive(Debug, Clone, PartialEq)]
 pub struct CheckpointHistory {
+    pub span: HistorySpan,
     /// That of the checkpoint's version.
     pub provenance: Provenance,
     /// The version with which the checkpoint's epoch has started, unless it is the first epoch.

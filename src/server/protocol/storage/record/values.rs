@@ -106,7 +106,7 @@ impl FromIterator<(u32, f64)> for IndexedValues {
 }
 
 /// A duration. One of more than 584 years is stored as that.
-#[derive(Clone, Copy, Serialize, Deserialize)]
+#[derive(Clone, Copy, Default, Serialize, Deserialize)]
 #[serde(transparent)]
 pub(super) struct Nanoseconds(u64);
 

@@ -1,9 +1,10 @@
 //! [`DelayedAlarms`]: the changes of state that have yet to last for `alarm_delay_ms`.
 //!
-//! They are not persisted. A restored session finds them again, and their delay starts over.
+//! Only their first version is persisted. A restored session finds them again, and their delay starts over.
 
 use std::collections::BTreeMap;
 
+use weir_policy::ids::SystemVersion;
 use weir_protocol::alarms::{Alarm, AlarmLog};
 use weir_runtime::moment::Moment;
 
@@ -20,26 +21,34 @@ pub(super) struct DelayedAlarms {
 
 impl DelayedAlarms {
     /// Delays a change of state until `due`, or cancels the delayed one if the output is back in the state
-    /// that `log` has. An output that moves on to a third state keeps its earlier due time.
-    pub(super) fn observe(&mut self, alarm: Alarm, due: Moment, log: &AlarmLog) {
+    /// that `log` has. An output that moves on to a third state keeps its earlier due time, and its
+    /// alarm then covers both changes.
+    pub(super) fn observe(&mut self, mut alarm: Alarm, due: Moment, log: &AlarmLog) {
         let Some((output, state)) = alarm.new_state() else { return };
         let earlier = self.serials.get(output).copied().and_then(|serial| {
-            let (due, _) = self.remove(serial)?;
-            Some((serial, due))
+            let (due, replaced) = self.remove(serial)?;
+            Some((serial, due, replaced.first_version()))
         });
         if state == log.state(output) {
             return;
         }
 
-        let (serial, due) = earlier.unwrap_or((self.next_serial, due));
+        let (serial, due, first) =
+            earlier.unwrap_or((self.next_serial, due, alarm.first_version()));
         self.next_serial += 1;
         self.serials.insert(output.to_owned(), serial);
+        alarm.earliest_version = (first < alarm.system_version).then_some(first);
         self.bytes += entry_bytes(&alarm);
         self.queue.insert(serial, (due, alarm));
     }
 
     pub(super) fn next_due(&self) -> Option<Moment> {
         self.queue.values().next().map(|(due, _)| *due)
+    }
+
+    /// Returns the first version that may have caused any of the alarms.
+    pub(super) fn first_version(&self) -> Option<SystemVersion> {
+        self.queue.values().next().map(|(_, alarm)| alarm.first_version())
     }
 
     /// Takes the oldest alarm, if it is due at `now`.

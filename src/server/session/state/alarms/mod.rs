@@ -108,7 +108,7 @@ impl State {
             self.schedule_alarm_delay();
         }
 
-        self.alarms.log.unchecked = solve.unchecked_cause();
+        self.alarms.log.unchecked = solve.unchecked_cause(self.alarms.delayed.first_version());
         self.alarms.checked_version = solve.checked_version();
     }
 
@@ -153,8 +153,7 @@ impl State {
 
     /// Tells the node which outputs have an alarm when the session starts there.
     pub(super) fn announce_active_alarms(&mut self) {
-        let cause =
-            Cause { version: self.published.system_version, time: self.wall_time(), source: None };
+        let cause = Cause::new(self.published.system_version, self.wall_time(), None);
         let alarms = self.alarms.log.active(&cause);
         if !alarms.is_empty() {
             self.record(Event::AlarmsActive { session: self.id, alarms });
