@@ -145,9 +145,12 @@ impl SessionClient {
             self.get(&format!("/outputs?limited=1&settled=0&{when}")).await?;
         let outputs = outputs.into_iter().filter(|output| output.state != LimitState::Within);
 
-        let until = at.map(|_| system_version);
+        // A session from a backup numbers its versions from the start, and has alarms from before that.
+        let is_until_version =
+            |alarm: &Alarm| alarm.system_version <= system_version || alarm.time < status.opened_at;
+        let filter = at.map(|_| is_until_version);
         let (alarms, last_alarm) =
-            if status.live { self.latest_alarms(until, rows).await? } else { (vec![], 0) };
+            if status.live { self.latest_alarms(filter, rows).await? } else { (vec![], 0) };
         Ok(SessionView {
             status,
             system_version,
@@ -159,14 +162,14 @@ impl SessionClient {
         })
     }
 
-    /// Returns the last `count` alarms, of all or up to a version, and the ID of the last one that was read.
+    /// Returns the last `count` alarms, of all or of those that pass a `filter`, and the ID of the last one that was read.
     async fn latest_alarms(
         &self,
-        until: Option<SystemVersion>,
+        filter: Option<impl Fn(&Alarm) -> bool>,
         count: usize,
     ) -> Result<(Vec<Arc<Alarm>>, u64), ApiError> {
         let AlarmList { last_id, .. } = self.get("/alarms?limit=0").await?;
-        let mut after = if until.is_some() { 0 } else { last_id.saturating_sub(count as u64) };
+        let mut after = if filter.is_some() { 0 } else { last_id.saturating_sub(count as u64) };
         let mut alarms = vec![];
         while after < last_id {
             let page: AlarmList = self.get(&format!("/alarms?after={after}&wait_ms=0")).await?;
@@ -174,7 +177,7 @@ impl SessionClient {
             alarms.extend(
                 page.alarms
                     .into_iter()
-                    .filter(|alarm| until.is_none_or(|until| alarm.system_version <= until)),
+                    .filter(|alarm| filter.as_ref().is_none_or(|filter| filter(alarm))),
             );
             alarms.drain(..alarms.len().saturating_sub(count));
         }

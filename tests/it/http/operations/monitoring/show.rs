@@ -6,6 +6,7 @@ use std::process::{Command, Stdio};
 use serde_json::{Value, json};
 
 use crate::support::http::alarms::{excursions, open_lines, summary, switch};
+use crate::support::http::backup::{delete, import, read};
 use crate::support::http::client::get;
 use crate::support::http::monitoring::{Scrape, WEIR, open, start, status};
 use crate::support::http::process::Process;
@@ -43,6 +44,24 @@ fn show_prints_the_present_or_a_past_state() {
 
     assert_eq!(output(&["grid", "--at", "3"]).status.code(), Some(2));
     assert_eq!(output(&["absent"]).status.code(), Some(2));
+}
+
+#[test]
+fn past_state_of_an_imported_session_follows_all_alarms_of_its_backup() {
+    let folder = tempfile::tempdir().unwrap();
+    let server = Process::start(&["--store", folder.path().to_str().unwrap()]);
+    let session = open_lines(server.address, json!({"history": "1h"}));
+    session.apply_all(excursions(1));
+    assert_eq!(session.alarms().len(), 2);
+    let export = read(server.address, "/grid/export").bytes();
+    delete(server.address, "grid");
+    assert_eq!(import(server.address, "", &export).status, 201);
+    session.apply_all(excursions(1));
+
+    let output = show(&server, &["grid", "--at", "1", "--json"]).output().unwrap();
+    let past: Value = serde_json::from_slice(&output.stdout).unwrap();
+    let ids = past["alarms"].as_array().unwrap().iter().map(|alarm| alarm["id"].clone());
+    assert_eq!(Value::from_iter(ids), json!([1, 2, 3]));
 }
 
 #[test]
