@@ -45,7 +45,7 @@ class Alarm:
     time : datetime
         When the server applied the update of that version.
     source : str or None
-        The sender in the idempotency key of that update, or the agent of a report.
+        The sender of that update, or the agent of a report.
     output : str or None
         The name of the edge or output, for the kinds ``"state"`` and ``"limit"``.
     state : {"within", "violated", "uncertain", "undetermined"} or None
