@@ -98,10 +98,19 @@ impl Process {
     }
 
     pub(crate) fn resident_megabytes(&self) -> f64 {
+        self.megabytes("VmRSS:")
+    }
+
+    /// Returns the most memory that has been resident so far.
+    pub(crate) fn peak_megabytes(&self) -> f64 {
+        self.megabytes("VmHWM:")
+    }
+
+    fn megabytes(&self, field: &str) -> f64 {
         let status = std::fs::read_to_string(format!("/proc/{}/status", self.child.id()));
         let status = status.expect("the process is running");
-        let value = status.split("VmRSS:").nth(1).and_then(|rest| rest.split_whitespace().next());
-        1.024e-3 * value.and_then(|kib| kib.parse::<f64>().ok()).expect("Linux reports VmRSS")
+        let value = status.split(field).nth(1).and_then(|rest| rest.split_whitespace().next());
+        1.024e-3 * value.and_then(|kib| kib.parse::<f64>().ok()).expect("Linux reports the field")
     }
 }
 

@@ -31,7 +31,9 @@ pub(crate) fn run(updates: u32) {
     print_comparison("time per past read", &interleave(RUNS, contenders.into()));
 
     for (length, server) in &servers {
-        println!("{length} versions: {:.0} MB resident", server.resident_megabytes());
+        let resident = server.resident_megabytes();
+        let peak = server.peak_megabytes();
+        println!("{length} versions: {resident:.0} MB resident, {peak:.0} MB at the peak");
     }
 }
 

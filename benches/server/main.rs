@@ -8,6 +8,7 @@ mod http;
 #[path = "../harness/process.rs"]
 mod process;
 
+mod alarms;
 mod client_recording;
 mod endpoint;
 mod fanout;
@@ -63,6 +64,12 @@ enum Benchmark {
         /// Reports or values in each timed run
         #[arg(long, default_value_t = 100_000)]
         lines: u32,
+    },
+    /// CPU time per update of the European grid, if every version is checked or only the latest
+    Alarms {
+        /// Updates in each timed run
+        #[arg(long, default_value_t = 10_000)]
+        updates: u32,
     },
     /// Time of a past read, and memory, with a history and with one ten times as long
     History {
@@ -124,6 +131,7 @@ fn main() {
         }
         Benchmark::Overhead { rate } => load::overhead(rate),
         Benchmark::Inputs { lines } => inputs::run(lines),
+        Benchmark::Alarms { updates } => alarms::run(updates),
         Benchmark::History { updates } => history::run(updates),
         Benchmark::Fanout(arguments) => fanout::run(&arguments),
         Benchmark::Load(arguments) => load::run(&arguments),
