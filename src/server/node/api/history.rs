@@ -26,7 +26,8 @@ impl Node {
     /// the session's status. The reader blocks, so use it on the blocking pool.
     ///
     /// # Errors
-    /// [`NodeError::History`], [`NodeError::Ended`], or any error of [`status`](Self::status).
+    /// [`NodeError::History`], [`NodeError::Ended`], [`NodeError::LeaseExpired`], or any error of
+    /// [`status`](Self::status).
     pub async fn open_history(
         &self,
         session: SessionId,
@@ -38,7 +39,7 @@ impl Node {
         let clock = &self.inner.environment.clock;
         let started = clock.now();
 
-        let mut status = self.status(session).await?;
+        let mut status = self.current_status(session).await?;
         status.history.ok_or(HistoryError::Off)?;
         let latest = match until {
             Some(point @ (PastPoint::Version(version) | PastPoint::Before(version))) => {
@@ -58,13 +59,21 @@ impl Node {
             }
             (clock.now().since(started) < STORE_TIMEOUT).ok_or(HistoryError::NotStored)?;
             clock.sleep(POLL_INTERVAL).await;
-            status = self.status(session).await?;
+            status = self.current_status(session).await?;
         }
 
         let store = self.inner.store.as_ref().ok_or(HistoryError::NoStore)?;
         let history = store.address.send(OpenHistory(session)).await??;
         let memory = self.reservation(Purpose::Response);
         Ok((HistoryReader::new(session, history, latest, memory, cancel), status))
+    }
+
+    /// Returns a status that includes every acknowledged update. An owner without a lease still reports its
+    /// own, and the history would seem to end there although another node has continued it.
+    async fn current_status(&self, session: SessionId) -> Result<SessionStatus, NodeError> {
+        let status = self.status(session).await?;
+        status.outdated_ms.is_none().ok_or(NodeError::LeaseExpired)?;
+        Ok(status)
     }
 
     /// Changes options of a live session, and returns all of them once that is durable.
