@@ -2258,6 +2258,8 @@ export interface components {
             kind: components["schemas"]["AlarmKind"];
             /** @description The version at which the change happened. */
             system_version: components["schemas"]["SystemVersion"];
+            /** @description Present if the change may have happened as early as this version. Only `alarm_versions=latest` and `alarm_delay_ms` lead to that. */
+            earliest_version?: components["schemas"]["SystemVersion"];
             /** @description When the server applied the update that produced this version. */
             time: components["schemas"]["Timestamp"];
             /** @description The `source_node` of that update, or the agent of a report. */
@@ -3062,7 +3064,7 @@ export interface components {
              * @description What the change has added to the output, in the units of that output.
              */
             contribution: number;
-            /** @description The version of the last update that has edited it. This field and the next three are absent if it has changed only as a side effect, as the edges of a removed node do. */
+            /** @description The version of the last update or replacement that has changed it. This field and the next three are absent for the kind `other`, and for a change within a gap of the history. */
             system_version?: components["schemas"]["SystemVersion"];
             /** @description When the server applied the update. */
             time?: components["schemas"]["Timestamp"];
