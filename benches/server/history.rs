@@ -11,12 +11,14 @@ const RUNS: usize = 5;
 /// The number of reads in a run. A prime, so that their versions fall anywhere in a segment.
 const READS: u32 = 23;
 
-pub(crate) fn run(updates: u32) {
+pub(crate) fn run(updates: u32, memory_limit: Option<&str>) {
     let stores = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).expect("a temporary directory");
     let servers = [updates, 10 * updates].map(|length| {
         let store = stores.path().join(length.to_string());
         let store = store.to_str().expect("a UTF-8 path");
-        (length, Process::weir(&["--store", store, "--log-level", "error"]))
+        let mut arguments = vec!["--store", store, "--log-level", "error"];
+        arguments.extend(memory_limit.into_iter().flat_map(|limit| ["--memory-limit", limit]));
+        (length, Process::weir(&arguments))
     });
 
     let contenders = servers.each_ref().map(|(length, server)| {

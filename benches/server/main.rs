@@ -76,6 +76,9 @@ enum Benchmark {
         /// Updates in the shorter history
         #[arg(long, default_value_t = 100_000)]
         updates: u32,
+        /// The servers' --memory-limit. With less than 1 GiB per core, they return freed memory at once
+        #[arg(long)]
+        memory_limit: Option<String>,
     },
     /// Latency and memory with many sessions and subscribers
     Fanout(fanout::Arguments),
@@ -132,7 +135,9 @@ fn main() {
         Benchmark::Overhead { rate } => load::overhead(rate),
         Benchmark::Inputs { lines } => inputs::run(lines),
         Benchmark::Alarms { updates } => alarms::run(updates),
-        Benchmark::History { updates } => history::run(updates),
+        Benchmark::History { updates, memory_limit } => {
+            history::run(updates, memory_limit.as_deref())
+        }
         Benchmark::Fanout(arguments) => fanout::run(&arguments),
         Benchmark::Load(arguments) => load::run(&arguments),
         Benchmark::Verification { systems, seconds } => {
