@@ -209,6 +209,8 @@ fn quorum_survives_an_expiry_a_crash_and_a_backup() {
     let reports = ["a", "b", "c", "d", "faulty"].map(|name| report(name, 1, 3.0));
     session.send(&json!(reports));
     assert_eq!(changes.nth(9).unwrap()[1], "expired");
+    // A frame does not wait for the disk. An acknowledgement does, and covers the earlier versions.
+    session.assert_accepted(&json!({"set_costs": {"indices": [1], "values": [2]}}));
 
     server.kill();
     let server = Process::start(&flags);
