@@ -63,15 +63,17 @@ impl Replay {
         apply_update(update, &mut self.storage, &mut self.network, &mut self.rounding).map(drop)
     }
 
-    /// Returns what defines `subject` now, or `None` if the system lacks it. O(log n), for each term of an input.
-    pub fn state_of(&self, subject: &Subject) -> Option<SubjectState> {
-        self.network().state_of(subject, &self.storage)
+    /// Returns what defines a `subject` of the `later` network now, or `None` if the system lacks it.
+    /// O(log n), for each term of an input.
+    pub fn state_of(&self, subject: &Subject, later: &Network) -> Option<SubjectState> {
+        self.network().state_of(subject, &self.storage, later)
     }
 
-    /// Returns the subjects that `update`, which has just been applied, may have changed. `None` stands for
-    /// any, because the removal of a node, for example, also removes its edges. O(edits · log n).
-    pub fn subjects_of(&self, update: &Update) -> Option<Vec<Subject>> {
-        self.network().subjects_of(update)
+    /// Returns the subjects of the `later` network that `update`, which has just been applied, may have changed.
+    /// `None` stands for any, because the removal of a node, for example, also removes its edges.
+    /// O(edits · log n).
+    pub fn subjects_of(&self, update: &Update, later: &Network) -> Option<Vec<Subject>> {
+        self.network().subjects_of(update, later)
     }
 
     fn network(&self) -> Cow<'_, Network> {

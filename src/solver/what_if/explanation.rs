@@ -14,7 +14,6 @@ use super::WhatIf;
 use super::base::Base;
 use crate::error::Error;
 use crate::network::inputs::Place;
-use crate::network::names::NoSuggestions;
 use crate::network::outputs::OutputValue;
 use crate::network::{Network, Subject, SubjectKind};
 use crate::types::cancel::CancelToken;
@@ -227,8 +226,8 @@ impl Key<'_> {
         match self {
             Self::Input(name) => Subject::new(SubjectKind::Input, name),
             Self::Edge(name) => Subject::new(SubjectKind::Edge, name),
-            Self::B(row) => Subject::of_b(&network.label(row)),
-            Self::Entry(row, col) => Subject::of_entry(&network.label(row), &network.label(col)),
+            Self::B(row) => Subject::of_b(network, row),
+            Self::Entry(row, col) => Subject::of_entry(network, row, col),
         }
     }
 }
@@ -236,12 +235,7 @@ impl Key<'_> {
 impl<'a> Side<'a> {
     /// Matches the nodes of both systems. `z` belongs to the later one.
     fn pair(earlier: &'a Base, later: &'a Base, z: Vec<f64>) -> [Self; 2] {
-        let has_labels = earlier.network.labels().is_some() && later.network.labels().is_some();
-        let find = |node: usize| {
-            let id = if has_labels { earlier.network.label(node) } else { Id::Index(node) };
-            later.network.unknown(&id).ok().filter(|_| !earlier.network.is_vacant(node))
-        };
-        let _guard = NoSuggestions::begin();
+        let find = |node: usize| earlier.network.position_in(&later.network, node);
         let ground = later.network.order();
         let positions =
             Vec::from_iter((0..earlier.network.order()).map(find).chain([Some(ground)]));

@@ -46,11 +46,11 @@ impl LastChanges {
         Self(contributions.iter().map(unchanged).collect())
     }
 
-    fn record(&mut self, Step { system, update, origin }: Step<'_>) {
-        let edited = update.and_then(|update| system.subjects_of(update));
+    fn record(&mut self, Step { system, update, origin }: Step<'_>, later: &Network) {
+        let edited = update.and_then(|update| system.subjects_of(update, later));
         for subject in edited.unwrap_or_else(|| self.0.keys().cloned().collect()) {
             let Some(last) = self.0.get_mut(&subject) else { continue };
-            let state = system.state_of(&subject);
+            let state = system.state_of(&subject, later);
             if state != last.state {
                 let origin = origin.map(|(version, provenance)| (version, provenance.clone()));
                 *last = LastChange { state, origin };
@@ -98,7 +98,8 @@ impl HistoryReader {
             explain(&earlier, &later, &query.output, &self.cancel).map_err(name_the_output)?;
 
         let omitted = contributions.split_off(query.limit.min(contributions.len()));
-        let changes = self.last_changes(&contributions, before_at.0, after_at.0)?;
+        let changes =
+            self.last_changes(&contributions, later.network(), before_at.0, after_at.0)?;
         let at_version =
             |(system_version, time), output| OutputAtVersion { system_version, time, output };
         Ok(CausesResponse {
@@ -116,6 +117,7 @@ impl HistoryReader {
     fn last_changes(
         &mut self,
         contributions: &[Contribution],
+        later: &Network,
         since: SystemVersion,
         at: SystemVersion,
     ) -> Result<LastChanges, NodeError> {
@@ -123,10 +125,8 @@ impl HistoryReader {
         let mut changes = LastChanges::of(contributions);
         self.seek(PastPoint::Version(since))?;
         self.advance(None, PastPoint::Version(at), |step| {
-            changes.record(Step {
-                origin: step.origin.filter(|(version, _)| *version > since),
-                ..step
-            });
+            let origin = step.origin.filter(|(version, _)| *version > since);
+            changes.record(Step { origin, ..step }, later);
         })?;
         Ok(changes)
     }

@@ -31,7 +31,6 @@ fn contributions_of_the_edited_subjects_add_up_to_the_change() {
             Replay::new(network.system().unwrap(), Some(network.clone()), RoundingErrors::default())
         });
         later.apply(&update).unwrap();
-        let edited = later.subjects_of(&update);
 
         let Explanation { before, after, contributions, error_bound } =
             explained(&mut solver, &update, "e0");
@@ -39,10 +38,13 @@ fn contributions_of_the_edited_subjects_add_up_to_the_change() {
         let sum: f64 = contributions.iter().map(|found| found.amount).sum();
         assert!((after - before - sum).abs() <= error_bound && error_bound < 1e-9, "seed {seed}");
 
+        let network = solver.network().unwrap();
+        let edited = later.subjects_of(&update, network);
         for found in contributions.iter().filter(|found| found.amount.abs() > 1e-9) {
             let subject = &found.subject;
             let is_edited = edited.as_ref().is_none_or(|edited| edited.contains(subject));
-            let has_changed = earlier.state_of(subject) != later.state_of(subject);
+            let has_changed =
+                earlier.state_of(subject, network) != later.state_of(subject, network);
             assert!(is_edited && has_changed, "seed {seed}: {found:?}");
             if found.subject.kind == SubjectKind::B && table.islands().is_empty() {
                 let node: usize =

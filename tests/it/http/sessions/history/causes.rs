@@ -141,6 +141,34 @@ fn replacement_is_the_cause_only_of_what_it_changes() {
 }
 
 #[test]
+fn replacement_that_adds_or_drops_labels_is_no_cause() {
+    let unlabeled = json!({
+        "vector": [0, -100], "ground": [0],
+        "edges": {"name": ["L1", "L2"], "from": [0, 0], "to": [1, 1], "weight": [10, 10]},
+    });
+    let mut labeled = unlabeled.clone();
+    labeled["labels"] = json!(["plant", "town"]);
+
+    for (mut first, mut second, entry) in
+        [(unlabeled.clone(), labeled.clone(), "b[town]"), (labeled, unlabeled, "b[1]")]
+    {
+        let server = Server::start();
+        first["options"] = json!({"live": true, "history": "1h"});
+        let session = Session::open(server.process.address, &first);
+        let rise = json!({"set_costs": {"indices": [1], "values": [-120]}});
+        session.apply("/costs", from("meter", rise));
+        session.apply("/costs", from("breaker", switch("L1", 30.0)));
+
+        second["vector"][1] = json!(-120);
+        second["edges"]["weight"][0] = json!(30);
+        assert_eq!(session.put("/system", second)["system_version"], 3);
+
+        let causes = session.get("/causes?output=L2&since=0");
+        assert_eq!(summaries(&causes), ["breaker: L1 25.00", &format!("meter: {entry} 5.00")]);
+    }
+}
+
+#[test]
 fn side_effect_of_a_removal_has_its_source() {
     let server = Server::start();
     let session = open_lines(server.process.address, json!({"history": "1h"}));
