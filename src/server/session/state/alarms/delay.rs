@@ -25,16 +25,15 @@ impl DelayedAlarms {
     /// alarm then covers both changes.
     pub(super) fn observe(&mut self, mut alarm: Alarm, due: Moment, log: &AlarmLog) {
         let Some((output, state)) = alarm.new_state() else { return };
-        let earlier = self.serials.get(output).copied().and_then(|serial| {
-            let (due, replaced) = self.remove(serial)?;
-            Some((serial, due, replaced.first_version()))
-        });
+        let earlier_serial = self.serials.get(output).copied();
+        let earlier = earlier_serial.and_then(|serial| self.remove(serial));
         if state == log.state(output) {
             return;
         }
 
-        let (serial, due, first) =
-            earlier.unwrap_or((self.next_serial, due, alarm.first_version()));
+        let serial = earlier_serial.unwrap_or(self.next_serial);
+        let due = earlier.as_ref().map_or(due, |(earlier_due, _)| *earlier_due);
+        let first = earlier.as_ref().map_or(&alarm, |(_, replaced)| replaced).first_version();
         self.next_serial += 1;
         self.serials.insert(output.to_owned(), serial);
         alarm.earliest_version = (first < alarm.system_version).then_some(first);
