@@ -1,4 +1,4 @@
-// The causes of an alarm: the changes in its version, ranked by their contributions to its output.
+// The causes of an alarm: the changes that have led to it, ranked by their contributions to its output.
 
 import { $ } from '../common/dom.js';
 import { createNote, renderTable } from '../common/elements.js';
@@ -26,13 +26,14 @@ const causeRow = ({ kind, name, before, after, contribution, source, key_name: k
 /** @param {CausesResponse} response */
 function summarize({ before, after, causes, omitted, omitted_contribution: rest }) {
   const { name } = after.output;
+  const earlier = `version ${formatVersion(before.system_version)}`;
   if (before.system_version === after.system_version) return 'This is the first version, so no update has caused it.';
   if (before.output.value === null || after.output.value === null)
-    return `${name} is undetermined in this version or the previous one, so there are no contributions.`;
+    return `${name} is undetermined in this version or in ${earlier}, so there are no contributions.`;
 
   const [from, to] = [before, after].map(({ output }) => formatNumber(output.value, 4));
   const sentences = [
-    `${name} was ${from} in version ${formatVersion(before.system_version)}, and is ${to} in this one.`,
+    `${name} was ${from} in ${earlier}, and is ${to} in this one.`,
     !causes.length && 'No change of the system has contributed to it.',
     omitted && `Not listed: ${countOf(omitted, 'smaller cause')}, with ${formatSigned(rest)} in total.`,
   ];
