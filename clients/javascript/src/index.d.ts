@@ -552,6 +552,11 @@ export interface Alarm {
   kind: 'state' | 'limit' | 'no_solution' | 'solved';
   /** The version at which the change happened. */
   version: number;
+  /**
+   * The first version that may have caused the change, if that is not `version`. Only `alarmVersions: 'latest'` and
+   * `alarmDelayMs` lead to that.
+   */
+  earliestVersion?: number;
   /** When the server applied the update that produced this version. */
   time: Date;
   /** The `source_node` of that update, or the agent of a report. Each `RemoteLive` has a random one. */

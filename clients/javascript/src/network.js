@@ -303,7 +303,8 @@ export function decodeAlarm(alarm) {
   const bound = { errorBound: alarm.error_bound, errorBoundKind: alarm.error_bound_kind };
   const previous = { previousMin: alarm.previous_min, previousMax: alarm.previous_max };
   const doubt = { doubtfulInputs: alarm.doubtful_inputs };
-  const details = compact({ source, output, state, value, ...bound, min, max, ...doubt, ...previous, detail });
+  const origin = { earliestVersion: alarm.earliest_version, source };
+  const details = compact({ ...origin, output, state, value, ...bound, min, max, ...doubt, ...previous, detail });
   return { id, kind, version, time: new Date(time), ...details };
 }
 

@@ -92,6 +92,19 @@ test('a dead band and a delay suppress alarms', async () => {
   assert.deepEqual(await delayed.alarms(), []);
 });
 
+test('an alarm names the first version that was not checked', async () => {
+  const grid = await openLines({ name: 'unchecked', alarmVersions: 'latest' });
+  assert.deepEqual(await grid.alarms(), []);
+  const updates = [170, 171].map(load => ({ set_costs: { indices: ['town'], values: [-load] } }));
+  const request = { method: 'POST', headers: { 'content-type': 'application/json' }, body: JSON.stringify(updates) };
+  await fetch(`${shared.url}/api/v1/sessions/unchecked/costs`, request);
+
+  for await (const { earliestVersion, version } of grid.followAlarms()) {
+    assert.deepEqual([earliestVersion, version], [1, 2]);
+    break;
+  }
+});
+
 test('alarms waits until the updates have been checked, unless the session has ended', async () => {
   let uncheckedCount = 2;
   const unchecked = { alarms: [], missed: 0, last_id: 0, checked_version: 0 };

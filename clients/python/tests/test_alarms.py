@@ -14,6 +14,7 @@ from typing import Any
 
 import numpy as np
 import pytest
+import urllib3
 from scipy import linalg
 
 import weir
@@ -204,6 +205,17 @@ def test_dead_band_and_delay_suppress_alarms(server: Server) -> None:
         set_flows(system, 101, 95, 101, 85)
     assert changes(damped.alarms()) == [(1, "L", "violated"), (4, "L", "within")]
     assert delayed.alarms() == []
+
+
+def test_alarm_names_the_first_unchecked_version(server: Server) -> None:
+    system = line(server, name="line", alarm_versions="latest")
+    assert system.alarms() == []
+    updates = [{"set_costs": {"indices": [0], "values": [flow]}} for flow in (120, 121)]
+    urllib3.request("POST", f"{server.url}/api/v1/sessions/line/costs", json=updates)
+
+    with system.follow_alarms() as followed:
+        alarm = next(followed)
+    assert (alarm.earliest_version, alarm.version) == (1, 2)
 
 
 def test_alarm_options_are_part_of_a_named_session(server: Server) -> None:

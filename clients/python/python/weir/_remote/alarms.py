@@ -66,6 +66,9 @@ class Alarm:
         The reason, for the kind ``"no_solution"``.
     device_name : str or None
         In a grid, the ``name`` of the device.
+    earliest_version : int or None
+        The first version that may have caused the change, if that is not `version`. Only ``alarm_versions="latest"``
+        and ``alarm_delay`` lead to that.
     """
 
     id: int
@@ -85,6 +88,7 @@ class Alarm:
     previous_max: float | None = None
     detail: str | None = None
     device_name: str | None = None
+    earliest_version: int | None = None
 
     def __repr__(self) -> str:
         return f"<weir.types.Alarm {self}>"
