@@ -113,10 +113,12 @@ impl Redis {
         });
     }
 
-    /// Starts a replica of this server, and waits until it has the data.
+    /// Starts a replica of this server, and waits until it has the data and receives new writes.
     pub(crate) fn start_replica(&self) -> Self {
         let settings = ["--replicaof", "127.0.0.1", &self.port.to_string()];
         let replica = Self::with_settings(settings.map(str::to_owned).to_vec());
+        self.await_replication(&replica);
+        // That write may have been in the snapshot, and the stream of writes can begin a second later.
         self.await_replication(&replica);
         replica
     }
