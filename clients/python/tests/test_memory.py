@@ -38,11 +38,13 @@ print(*(warning.message for warning in caught))
 """
 
 
+# Each thread needs room for four times the processor's last cache level, which can exceed 1 GiB.
 @linux_only
-@pytest.mark.parametrize(("megabytes", "fits"), [(160, False), (1_500, True)])
+@pytest.mark.parametrize(("megabytes", "fits"), [(160, False), (16_000, True)])
 def test_an_address_space_limit_causes_a_fallback(megabytes: int, fits: bool) -> None:
     command = [sys.executable, "-c", LIMIT_ADDRESS_SPACE + FACTORIZE, str(megabytes)]
-    result = subprocess.run(command, capture_output=True, text=True, check=False)
+    environment = os.environ | {"RAYON_NUM_THREADS": "2"}
+    result = subprocess.run(command, env=environment, capture_output=True, text=True, check=False)
     assert result.returncode == 0, result.stderr
     assert ("does not fit in memory" not in result.stdout) == fits
 
