@@ -73,7 +73,8 @@ impl Client {
     /// Sends a request, and returns the status and the body of the response.
     pub(crate) fn try_request(&mut self, target: &str, body: impl AsRef<[u8]>) -> (u64, String) {
         self.send(target, body);
-        let head: Vec<String> = self.lines().take_while(|line| !line.is_empty()).collect();
+        let head = self.lines().take_while(|line| !line.is_empty());
+        let head = Vec::from_iter(head.map(|line| line.to_ascii_lowercase()));
         let mut body = vec![];
         if head.iter().any(|line| line == "transfer-encoding: chunked") {
             while self.read_chunk(&mut body) > 0 {}
@@ -81,7 +82,7 @@ impl Client {
             let length = head.iter().find_map(|line| number_after(line, "content-length: "));
             self.read_bytes(length.unwrap_or(0), &mut body);
         }
-        let status = head.first().and_then(|line| number_after(line, "HTTP/1.1 "));
+        let status = head.first().and_then(|line| number_after(line, "http/1.1 "));
         (status.expect("the server responds"), String::from_utf8(body).expect("the body is text"))
     }
 

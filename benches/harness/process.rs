@@ -1,13 +1,15 @@
 //! Runs weir and Redis servers as child processes. Requires Linux, for `/proc`.
 #![allow(dead_code, reason = "each benchmark target uses only some of these items")]
 
-use std::io::{BufRead, BufReader};
+use std::io::{BufRead, BufReader, Write};
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
+
+use crate::harness::{percentiles, wall_time};
 
 /// A server process that is killed on drop.
 pub(crate) struct Process {
@@ -23,7 +25,12 @@ impl Process {
         let mut command = weir();
         command.args(["serve", "--port", "0"]).args(arguments);
         command.env("XDG_STATE_HOME", env!("CARGO_TARGET_TMPDIR"));
-        let mut child = command.stdout(Stdio::piped()).spawn().expect("weir starts");
+        Self::start(command)
+    }
+
+    /// Starts a server that prints its URL when it is ready.
+    pub(crate) fn start(mut command: Command) -> Self {
+        let mut child = command.stdout(Stdio::piped()).spawn().expect("the server is installed");
         let line = first_line_with(&mut child, "://");
         let address = line.rsplit('/').next().and_then(|address| address.parse().ok());
         let address = address.expect("the startup line ends with the address");
@@ -124,6 +131,15 @@ impl Drop for Process {
 /// Returns the command `weir`. `WEIR_BIN` selects another build, for a comparison.
 pub(crate) fn weir() -> Command {
     Command::new(std::env::var_os("WEIR_BIN").unwrap_or(env!("CARGO_BIN_EXE_weir").into()))
+}
+
+/// Prints how long the disk of the stores takes to append and sync a small record.
+pub(crate) fn print_sync_time() {
+    const SYNCS: usize = 200;
+    let mut file = tempfile::tempfile_in(env!("CARGO_TARGET_TMPDIR")).expect("a temporary file");
+    let mut append = || file.write_all(&[1; 256]).and_then(|()| file.sync_data());
+    let time = |_| wall_time(|| append().expect("the disk has room")).0;
+    println!("sync of the disk: {}", percentiles(&Vec::from_iter((0..SYNCS).map(time))));
 }
 
 fn first_line_with(child: &mut Child, text: &str) -> String {

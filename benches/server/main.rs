@@ -13,6 +13,7 @@ mod client_recording;
 mod endpoint;
 mod fanout;
 mod history;
+mod homemade;
 mod inputs;
 mod load;
 mod open_loop;
@@ -80,6 +81,8 @@ enum Benchmark {
         #[arg(long)]
         memory_limit: Option<String>,
     },
+    /// CPU time and latency of durable updates, beside a short Python service. Requires its packages
+    Homemade(homemade::Arguments),
     /// Latency and memory with many sessions and subscribers
     Fanout(fanout::Arguments),
     /// Throughput and latency of a cluster under 1,000 sessions. Requires redis-server or --url
@@ -138,6 +141,7 @@ fn main() {
         Benchmark::History { updates, memory_limit } => {
             history::run(updates, memory_limit.as_deref())
         }
+        Benchmark::Homemade(arguments) => homemade::run(&arguments),
         Benchmark::Fanout(arguments) => fanout::run(&arguments),
         Benchmark::Load(arguments) => load::run(&arguments),
         Benchmark::Verification { systems, seconds } => {

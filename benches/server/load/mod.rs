@@ -17,7 +17,7 @@ pub(crate) use self::overhead::overhead;
 use self::workload::Workload;
 use crate::endpoint::Endpoint;
 use crate::open_loop::{Failure, Period, Response, TIMEOUT, fetch, start_runtime, with_timeout};
-use crate::process::{Process, weir};
+use crate::process::{Process, print_sync_time, weir};
 
 /// The number of cores for which the targets are specified.
 const TARGET_CORES: f64 = 8.0;
@@ -84,6 +84,7 @@ fn run_local(arguments: &Arguments) {
     let count = arguments.nodes.unwrap_or(default_count);
     let scale = arguments.scale.unwrap_or((f64::from(cores) / TARGET_CORES).min(1.0));
     println!("{count} nodes on {cores} cores, at {scale} times the target rates");
+    print_sync_time();
 
     let redis = (!arguments.standalone).then(Process::redis);
     let origin = Instant::now();
