@@ -31,6 +31,19 @@ pub(super) enum Step<'f> {
     SyncFolder,
 }
 
+/// What tells a file from any other, for as long as it is open.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) struct FileIdentity {
+    device: u64,
+    inode: u64,
+}
+
+impl FileIdentity {
+    pub(super) fn of(metadata: &fs::Metadata) -> Self {
+        Self { device: metadata.dev(), inode: metadata.ino() }
+    }
+}
+
 impl Disk {
     pub(super) fn new(folder: PathBuf) -> Self {
         Self {
@@ -88,13 +101,10 @@ impl Disk {
         Ok(statistics.f_bavail.saturating_mul(statistics.f_frsize))
     }
 
-    /// Returns whether `name` still refers to the open `file`.
-    pub(super) fn is_named(&self, file: &File, name: &str) -> bool {
-        let identity = |metadata: fs::Metadata| (metadata.dev(), metadata.ino());
-        match (file.metadata(), fs::metadata(self.path(name))) {
-            (Ok(opened), Ok(named)) => identity(opened) == identity(named),
-            _ => false,
-        }
+    /// Returns the length of the file `name`, if that is still the one with this `identity`.
+    pub(super) fn length_if_same(&self, name: &str, identity: FileIdentity) -> Option<u64> {
+        let metadata = fs::metadata(self.path(name)).ok()?;
+        (FileIdentity::of(&metadata) == identity).then_some(metadata.len())
     }
 
     /// Opens a file for reading and writing. Returns `None` if it does not exist.

@@ -35,7 +35,7 @@ use std::io::ErrorKind;
 use std::path::Path;
 use std::time::Duration;
 
-use disk::{Disk, storage_error};
+use disk::{Disk, FileIdentity, storage_error};
 use entry::Replay;
 use history::{FolderHistory, SegmentFolder};
 use journal::Journal;
@@ -75,11 +75,14 @@ pub struct FolderStorage {
 
 /// A file whose lock is released on drop. Closing it would not be enough: a child process has a
 /// copy of every file descriptor between `fork` and `exec`, and that copy holds the lock too.
-struct LockedFile(File);
+struct LockedFile {
+    file: File,
+    identity: FileIdentity,
+}
 
 impl Drop for LockedFile {
     fn drop(&mut self) {
-        let _ = self.0.unlock();
+        let _ = self.file.unlock();
     }
 }
 
@@ -112,7 +115,9 @@ impl FolderStorage {
 
     /// Opens the store if it is closed, or if its folder or its journal has been replaced.
     fn ensure_open(&mut self) -> Result<&mut Sessions, StorageError> {
-        let is_locked = self.lock.as_ref().is_some_and(|lock| self.disk.is_named(&lock.0, LOCK));
+        let is_in_place =
+            |lock: &LockedFile| self.disk.length_if_same(LOCK, lock.identity).is_some();
+        let is_locked = self.lock.as_ref().is_some_and(is_in_place);
         if !is_locked {
             self.lock = Some(self.lock_folder()?);
         }
@@ -152,7 +157,8 @@ impl FolderStorage {
             ),
             TryLockError::Error(error) => StorageError::new(error),
         })?;
-        let lock = LockedFile(file);
+        let identity = FileIdentity::of(&file.metadata().map_err(StorageError::new)?);
+        let lock = LockedFile { file, identity };
 
         if self.has_format_file {
             self.upgrade()?;

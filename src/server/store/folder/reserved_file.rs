@@ -4,7 +4,7 @@ use std::fs::File;
 use std::io;
 use std::ops::Range;
 
-use super::disk::{Disk, read_available};
+use super::disk::{Disk, FileIdentity, read_available};
 
 /// The unit in which a file grows. A sync within it need not write the file's length.
 const GROWTH_BYTES: u64 = 16 << 10;
@@ -16,6 +16,7 @@ const MAX_ZEROS_PER_WRITE: u64 = 1 << 20;
 pub(super) struct ReservedFile {
     name: String,
     file: File,
+    identity: FileIdentity,
     /// The length of the contents.
     end: u64,
     /// The length of the file.
@@ -26,8 +27,14 @@ impl ReservedFile {
     /// Opens or creates the file. Its contents are empty until they are [accepted](Self::accept).
     pub(super) fn open(disk: &Disk, name: String) -> io::Result<Self> {
         let file = disk.open_or_create(&name)?;
-        let length = file.metadata()?.len();
-        Ok(Self { name, file, end: 0, length })
+        let metadata = file.metadata()?;
+        Ok(Self {
+            name,
+            file,
+            identity: FileIdentity::of(&metadata),
+            end: 0,
+            length: metadata.len(),
+        })
     }
 
     pub(super) fn file(&self) -> &File {
@@ -44,8 +51,7 @@ impl ReservedFile {
 
     /// Returns whether another process has removed, replaced or shortened the file.
     pub(super) fn was_changed(&self, disk: &Disk) -> bool {
-        let is_complete = self.file.metadata().is_ok_and(|metadata| metadata.len() >= self.length);
-        !is_complete || !disk.is_named(&self.file, &self.name)
+        disk.length_if_same(&self.name, self.identity).is_none_or(|length| length < self.length)
     }
 
     /// Allocates space for `bytes` after the contents. A failure leaves the file as it was.
