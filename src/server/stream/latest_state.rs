@@ -140,7 +140,7 @@ fn split_off_snapshot(
         x: Arc::clone(x),
         labels,
     });
-    let largest = update.x_partial.largest.as_ref().map(|_| vec![]);
+    let largest = update.x_partial.has_limited_preview().then(Vec::new);
     let update =
         IterationUpdate { x_partial: XPartial { largest, ..XPartial::default() }, ..*update };
     [

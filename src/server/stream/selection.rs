@@ -40,14 +40,7 @@ fn select_changes(update: &IterationUpdate, follow: &Follow) -> Option<FrameBody
     let x_partial = match follow {
         Follow::All => changes.listed()?,
         Follow::Entries(indices) | Follow::Labeled { indices, .. } => changes.select(indices),
-        Follow::Largest { .. } => match &changes.largest {
-            Some(largest) => XPartial {
-                truncated: true,
-                labels: changes.labels.clone(),
-                ..changes.select(largest)
-            },
-            None => changes.listed()?,
-        },
+        Follow::Largest { .. } => changes.preview().or_else(|| changes.listed())?,
         Follow::Progress => XPartial::default(),
     };
     Some(FrameBody::IterationUpdate(Box::new(IterationUpdate { x_partial, ..*update })))

@@ -10,8 +10,9 @@ use crate::sparse::kernel;
 /// dropped.
 const SPARE_CANDIDATES: usize = 32;
 
-/// A change of `x` is dense if at least this fraction of the entries differ.
+/// A change of `x` is dense if at least this fraction of a sample of its entries differ.
 const DENSE_FRACTION: f64 = 0.75;
+const SAMPLED_ENTRIES: usize = 64;
 
 /// Number of entries that are compared at once.
 const CHUNK_ENTRIES: usize = 128;
@@ -34,7 +35,7 @@ pub struct ChangedEntries {
     pub values: Vec<f64>,
     /// Whether these are only the largest changes.
     pub is_truncated: bool,
-    /// If the entries are complete and previews are limited, the indices of the largest changes.
+    /// If the entries are listed in full and previews are limited, the indices of the largest changes.
     pub largest: Option<Vec<u32>>,
     /// The number of entries of `x` that were examined to find these.
     pub examined: usize,
@@ -52,6 +53,7 @@ pub struct ChangedEntries {
 pub struct DenseChange {
     before: Arc<Vec<f64>>,
     after: Arc<Vec<f64>>,
+    preview_size: Option<usize>,
 }
 
 impl DenseChange {
@@ -65,6 +67,18 @@ impl DenseChange {
         let before = self.before.get(index as usize)?;
         let after = self.after[index as usize];
         (after.to_bits() != before.to_bits()).then_some(after)
+    }
+
+    /// Returns whether a preview has room for only some of the changes.
+    pub fn has_limited_preview(&self) -> bool {
+        self.preview_size.is_some()
+    }
+
+    /// Returns the ascending indices of the largest changes, if previews are limited. O(n).
+    pub fn largest(&self) -> Option<Vec<u32>> {
+        let mut largest = LargestChanges::new(self.preview_size?);
+        largest.offer_all(&self.before, &self.after);
+        Some(largest.into_indices())
     }
 }
 
@@ -162,24 +176,14 @@ impl ChangeTracker {
 
     /// Like [`take_all`](Self::take_all), but lists no entry if most have changed.
     pub(crate) fn take_after_global_solve(&mut self, x: &[f64]) -> ChangedEntries {
-        if !self.is_in_sync || !self.relabeled.is_empty() {
-            return self.take_all(x.iter().copied());
-        }
-
-        let preview_size = self.preview_size();
-        let mut largest = LargestChanges::new(preview_size.unwrap_or(0));
-        if largest.offer_all(&self.previous, x) < DENSE_FRACTION * x.len() as f64 {
+        if !self.is_in_sync || !self.relabeled.is_empty() || !is_dense(&self.previous, x) {
             return self.take_all(x.iter().copied());
         }
 
         let after = Arc::new(x.to_vec());
         let before = std::mem::replace(&mut self.previous, Arc::clone(&after));
-        ChangedEntries {
-            largest: preview_size.map(|_| largest.into_indices()),
-            examined: x.len(),
-            dense: Some(DenseChange { before, after }),
-            ..ChangedEntries::default()
-        }
+        let dense = DenseChange { before, after, preview_size: self.preview_size() };
+        ChangedEntries { examined: x.len(), dense: Some(dense), ..ChangedEntries::default() }
     }
 
     /// Like [`take_all`](Self::take_all), if `x` has changed at most in `rows`. O(k log k) for k
@@ -239,6 +243,14 @@ impl ChangeTracker {
     }
 }
 
+/// Returns whether most entries seem to differ. A wrong answer costs only time, because both forms of a change
+/// are exact.
+fn is_dense(before: &[f64], after: &[f64]) -> bool {
+    let sample = (0..SAMPLED_ENTRIES).map(|position| position * after.len() / SAMPLED_ENTRIES);
+    let changed = sample.filter(|&index| before.get(index) != after.get(index)).count();
+    changed as f64 >= DENSE_FRACTION * SAMPLED_ENTRIES as f64
+}
+
 /// Selects the `count` largest nonzero changes in linear time.
 ///
 /// Only changes above a threshold become candidates. Whenever there are about twice as many
@@ -266,17 +278,13 @@ impl LargestChanges {
         }
     }
 
-    /// Offers the changes from `before` to `after`, and returns their number.
-    fn offer_all(&mut self, before: &[f64], after: &[f64]) -> f64 {
+    /// Offers the changes from `before` to `after`.
+    fn offer_all(&mut self, before: &[f64], after: &[f64]) {
         let chunks = before.chunks(CHUNK_ENTRIES).zip(after.chunks(CHUNK_ENTRIES));
         kernel::vectorized(
             #[inline(always)]
             || {
-                let mut count = 0.0;
                 for (first, (before, after)) in (0..).step_by(CHUNK_ENTRIES).zip(chunks) {
-                    let differs = |[old, new]: [f64; 2]| if old == new { 0.0 } else { 1.0 };
-                    count += reduce([before, after], |sum, term| sum + term, differs);
-
                     let size = |[old, new]: [f64; 2]| (new - old).abs();
                     if reduce([before, after], kernel::larger, size) > self.threshold {
                         for (index, (old, new)) in (first..).zip(before.iter().zip(after)) {
@@ -284,9 +292,8 @@ impl LargestChanges {
                         }
                     }
                 }
-                count
             },
-        )
+        );
     }
 
     /// Retains the `count` largest candidates. Ties go to the lower index, for determinism.
@@ -374,11 +381,14 @@ mod tests {
                 }
                 let expected = listing.take_all(x.iter().copied());
                 let mut found = sharing.take_after_global_solve(&x);
-                prop_assert_eq!(found.dense.is_some(), expected.indices.len() >= 225);
+                // The sample decides between these shares.
+                prop_assert!(found.dense.is_some() || expected.indices.len() < 285);
+                prop_assert!(found.dense.is_none() || expected.indices.len() > 150);
 
                 if let Some(dense) = found.dense.take() {
                     let entries = (0..301).filter_map(|index| Some((index, dense.get(index)?)));
                     (found.indices, found.values) = entries.unzip();
+                    found.largest = dense.largest();
                 }
                 prop_assert_eq!(found, expected);
             }

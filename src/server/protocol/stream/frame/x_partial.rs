@@ -27,7 +27,7 @@ pub struct XPartial {
     /// Whether only the largest changes are included, so that a copy of `x` may be out of date.
     pub truncated: bool,
     /// The indices of the largest changes, for subscribers that follow only those. `None` if all
-    /// entries qualify.
+    /// entries qualify, or if the change is `dense`.
     #[serde(skip)]
     pub largest: Option<Vec<u32>>,
     /// Takes the place of `indices` and `values` after a change of most entries. Each subscriber gets a
@@ -50,6 +50,20 @@ impl XPartial {
         let entries = indices.iter().filter_map(|&index| Some((index, self.value(index)?)));
         let (indices, values) = entries.unzip();
         Self { indices, values, labels, largest: None, dense: None, ..*self }
+    }
+
+    /// Returns whether a subscriber that follows the largest changes receives only some of these.
+    pub fn has_limited_preview(&self) -> bool {
+        self.largest.is_some() || self.dense.as_ref().is_some_and(DenseChange::has_limited_preview)
+    }
+
+    /// Returns the largest changes, or `None` if all qualify. O(n) for a dense change.
+    pub fn preview(&self) -> Option<Self> {
+        let selected = match &self.dense {
+            Some(dense) => self.select(&dense.largest()?),
+            None => self.select(self.largest.as_ref()?),
+        };
+        Some(Self { truncated: true, labels: self.labels.clone(), ..selected })
     }
 
     /// Returns the same changes as a list, or `None` if they are one already. O(n).
