@@ -37,20 +37,27 @@ impl Slices {
         let fill = |offsets: &[u8]| std::array::from_fn(|i| offsets[i.min(offsets.len() - 1)]);
         let offsets: Vec<[u8; 4]> = order.offsets().chunks(4).map(fill).collect();
 
-        let mut starts = vec![0];
-        let mut entries = Vec::with_capacity(rows.values().len() / 3);
-        for (slice, offsets) in offsets.iter().enumerate() {
+        let rows_of = |slice: usize| {
             let first = slice / BATCH_SLICES * BATCH_ROWS;
-            let own = offsets.map(|offset| rows.row(first + usize::from(offset)));
-            let longest = own.iter().fold(0, |len, (cols, _)| cols.len().max(len));
-            entries.extend((0..longest).map(|k| {
+            offsets[slice].map(|offset| rows.row(first + usize::from(offset)))
+        };
+
+        let mut starts = Vec::with_capacity(offsets.len() + 1);
+        starts.push(0);
+        for slice in 0..offsets.len() {
+            let longest = rows_of(slice).iter().fold(0, |len, (cols, _)| cols.len().max(len));
+            starts.push(starts[slice] + longest as u32);
+        }
+
+        let mut entries = Vec::with_capacity(starts[offsets.len()] as usize);
+        for (slice, ends) in starts.windows(2).enumerate() {
+            let own = rows_of(slice);
+            entries.extend((0..(ends[1] - ends[0]) as usize).map(|k| {
                 let cols = own.map(|(cols, _)| *cols.get(k).unwrap_or(&0));
                 let values = own.map(|(_, values)| *values.get(k).unwrap_or(&0.0));
                 (cols, values)
             }));
-            starts.push(entries.len() as u32);
         }
-        entries.shrink_to_fit();
         Self { offsets, places, starts, entries }
     }
 
