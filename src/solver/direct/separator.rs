@@ -76,7 +76,7 @@ impl<'a> WithoutHubs<'a> {
 
 /// Maximum number of entries, including the diagonal, in a short row. Many short rows suggest that
 /// low-degree elimination will be effective.
-const SHORT_ROW: usize = 4;
+pub(super) const SHORT_ROW: usize = 4;
 
 /// Low-degree unknowns are eliminated only if at least one in this many rows is short.
 const MAX_ROWS_PER_SHORT_ROW: usize = 10;

@@ -135,6 +135,9 @@ impl Driver {
                 self.iterative.record_cost(work);
                 let rent = self.attempt.iterative_work.max(work);
                 self.direct.earn_credit(size, rent as f64, requirements.edited_entries);
+                if !requirements.is_first {
+                    self.direct.check_front(&self.system, self.iteration_cost());
+                }
             }
             Engine::Surrogate => {}
         }

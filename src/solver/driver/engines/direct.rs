@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use crate::direct::{
     Block, EntryChange, Factor, FactorCost, FactorError, FactorOptions, Refinement,
-    RefinementWorkspace, estimated_error,
+    RefinementWorkspace, estimated_error, solve_work_with_wide_front,
 };
 use crate::driver::attempt::Attempt;
 use crate::driver::settings::Settings;
@@ -43,6 +43,8 @@ pub(in crate::driver) struct DirectEngine {
     log: Option<BTreeMap<(u32, u32), f64>>,
     /// The best prediction so far, for the time without an ordered factor.
     prediction: Option<FactorCost>,
+    /// Whether the prediction has been compared with the largest front.
+    has_checked_front: bool,
     /// The work that a factor would have saved, less the work spent on one.
     credit: f64,
     /// The work of a refactorization when all of `A` was first replaced.
@@ -141,6 +143,22 @@ impl DirectEngine {
         let upkeep = self.update_cost(size, edited_entries).min(cost.setup);
         let saving = (iteration - cost.solve - upkeep).max(0.0);
         self.credit = (self.credit + saving).min(cost.setup + cost.solve);
+    }
+
+    /// Checks once, when half of the first ordering is earned, whether a factor can be faster than an `iteration`
+    /// at all. That of a random graph cannot, and its ordering would take as long as a hundred updates.
+    pub(crate) fn check_front(&mut self, system: &System, iteration: f64) {
+        let size = system.size();
+        let predicted = self.factor_cost(size);
+        if self.has_checked_front || self.factor.is_some() || 2.0 * self.credit < predicted.setup {
+            return;
+        }
+
+        self.has_checked_front = true;
+        let graph = system.storage().compressed().rows().lists();
+        if let Some(solve) = solve_work_with_wide_front(graph, size, iteration) {
+            self.prediction = Some(FactorCost { solve, ..predicted });
+        }
     }
 
     pub(crate) fn spend_credit(&mut self, work: f64) {
