@@ -106,6 +106,10 @@ pub trait SolverExt: Sized {
     /// for a live solve.
     fn go_live(&mut self) -> Result<(), Error>;
 
+    /// Builds the copies of `A` that the first update would build, if the system is solved. They change no
+    /// result. O(nnz).
+    fn prepare_for_updates(&mut self);
+
     /// Frees the memory that is needed only for further solving. The solver can still be read, but
     /// must not be stepped.
     fn release_workspace(&mut self);
@@ -271,6 +275,10 @@ impl SolverExt for Solver {
 
     fn go_live(&mut self) -> Result<(), Error> {
         self.live_driver().map(drop)
+    }
+
+    fn prepare_for_updates(&mut self) {
+        self.driver.prepare_for_updates();
     }
 
     fn release_workspace(&mut self) {

@@ -46,13 +46,17 @@ impl Driver {
         }
     }
 
-    /// A method that was requested by name does all the work itself, but a push is a form of
-    /// Gauss-Seidel.
-    fn may_push(&self, requirements: &Requirements) -> bool {
+    /// Returns whether the system and the options allow a push. A method that was requested by name does all
+    /// the work itself, but a push is a form of Gauss-Seidel.
+    pub(super) fn can_push(&self) -> bool {
         matches!(self.settings.options.method, MethodName::Hybrid | MethodName::GaussSeidel)
+            && self.system.has_proof()
+    }
+
+    fn may_push(&self, requirements: &Requirements) -> bool {
+        self.can_push()
             && self.knowledge.origin() >= Origin::Solved
             && !requirements.goal.is_near_floor
-            && self.system.has_proof()
             && self.push.is_promising(self.version(), self.system.order())
     }
 

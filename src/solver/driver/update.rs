@@ -5,7 +5,7 @@ use std::sync::OnceLock;
 
 use super::attempt::{IterationCount, Requirements};
 use super::estimate::Origin;
-use super::ladder::Rung;
+use super::ladder::{Engine, Rung};
 use super::selection::Deviation;
 use super::setup::ProofSchedule;
 use super::{Driver, State};
@@ -128,6 +128,24 @@ impl Driver {
             self.settings.is_live = true;
         }
         Ok(())
+    }
+
+    /// Builds the copies of `A` that the first update of a solved system would build. O(nnz).
+    pub(crate) fn prepare_for_updates(&mut self) {
+        if !self.is_settled() || self.surrogate.is_some() {
+            return;
+        }
+
+        let is_single = self.selector.iterative().is_some_and(|candidate| candidate.is_single);
+        if is_single || self.engine() == Engine::Direct {
+            self.system.build_slices();
+        }
+        if self.can_push() {
+            self.system.build_columns();
+        }
+        if self.options().update_tolerance > 0.0 {
+            self.system.is_connected();
+        }
     }
 
     /// Applies an update atomically. Each edit costs the length of its row.

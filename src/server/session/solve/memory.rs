@@ -17,6 +17,13 @@ use crate::solve::Solve;
 /// the limits absorb that, so a small session keeps working on a node that others have filled.
 pub(super) const UNCONDITIONAL_BYTES: u64 = 64 << 10;
 
+/// The memory of the solver's copies of `A` for updates, for each of its entries and rows.
+const PREPARED_BYTES_PER_ENTRY: u64 = 30;
+
+/// A system is prepared for updates only up to this many entries and rows, which takes about 5 ms. A node has
+/// too few larger ones for a burst, and their first solution should not wait.
+const MAX_PREPARED_ENTRIES: u64 = 200_000;
+
 /// The size of a solve's data, and the state of its reservations.
 pub(super) struct MemoryBudget {
     pub limits: SizeLimits,
@@ -172,6 +179,16 @@ impl Solve {
             self.memory.demand = Some(demand);
         }
         is_reserved
+    }
+
+    /// Lets the solver allocate now what its first update would, if memory is plentiful. Otherwise a thousand
+    /// sessions that get their first updates together make all clients wait.
+    pub(super) fn prepare_for_updates(&mut self) {
+        let entries = (self.solver.order() + self.solver.nonzeros()) as u64;
+        let bytes = PREPARED_BYTES_PER_ENTRY * entries;
+        if entries <= MAX_PREPARED_ENTRIES && self.memory.try_add(bytes, Claim::UpperBound) {
+            self.solver.prepare_for_updates();
+        }
     }
 
     /// Reserves the memory of one more checkpoint if that is free at once.

@@ -205,7 +205,10 @@ impl Solve {
         self.publish_final(stopwatch, reports);
         let is_live_mode = self.solver.state().mode != Mode::Once;
         match &outcome {
-            Outcome::Converged { .. } if is_live_mode => self.go_live(),
+            Outcome::Converged { .. } if is_live_mode => {
+                self.go_live();
+                self.prepare_for_updates();
+            }
             Outcome::Stopped(reason) if is_live_mode && self.waits_for_update(reason) => {
                 self.go_live();
                 reports.extend(self.solver.error().map(Report::Stuck));

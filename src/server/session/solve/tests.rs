@@ -294,6 +294,27 @@ async fn live_session_uses_at_most_40_bytes_per_nonzero_and_68_per_row() {
 }
 
 #[test]
+fn first_update_of_a_session_allocates_little() {
+    let clock = Clock::system();
+    let system = gallery::diagonally_dominant(5_000, 25_000, 1).unwrap();
+    let solver = Solver::open(system, None, None, Options::default(), Mode::Live).unwrap();
+    let mut solve = Solve::new(solver, PartialXLimit::AtMost(4), UpdateEvery::Auto);
+    let mut memory_after = |mut updates: Vec<SourcedUpdate>| {
+        while !updates.is_empty() || solve.has_work() {
+            let input = QuantumInput { updates: take(&mut updates), ..Default::default() };
+            run_quantum(&clock, &mut solve, input, Lane::Short);
+        }
+        solve.memory_bytes()
+    };
+
+    let opened = memory_after(vec![]);
+    let mut update = Update::default();
+    update.add_b(1, 1.0).add_b(2, 1.0);
+    let updated = memory_after(vec![SourcedUpdate::new(update, None)]);
+    assert!(updated < opened + opened / 10, "{opened} bytes have become {updated}");
+}
+
+#[test]
 fn update_is_rejected_when_idempotency_table_is_full() {
     const BATCH: usize = 1 << 16;
     let system = gallery::diagonally_dominant(10, 50, 1).unwrap();

@@ -7,6 +7,7 @@ mod cancellation;
 mod concurrent_updates;
 mod direct;
 mod edits;
+mod first_updates;
 mod updates;
 
 use std::collections::BTreeMap;
