@@ -80,7 +80,10 @@ struct Figures {
     p99_acknowledged: Duration,
 }
 
-const COLUMNS: [(&str, fn(&Figures) -> Duration); 5] = [
+/// The title of a column, and the function that selects its figure.
+type Column = (&'static str, fn(&Figures) -> Duration);
+
+const COLUMNS: [Column; 5] = [
     ("CPU per update", |figures| figures.cpu_per_update),
     ("solved, median", |figures| figures.median_solved),
     ("solved, p99", |figures| figures.p99_solved),

@@ -170,26 +170,25 @@ impl Clients {
         {
             done.push(sent);
         }
-        for sent in done.iter().rev() {
-            while self.solved_times(sent).any(|time| time.is_none())
-                && sent.acknowledged.is_some()
-                && Instant::now() < deadline
-            {
+        for sent in done.iter().filter(|sent| sent.acknowledged.is_some()) {
+            while self.solved_times(sent).any(|time| time.is_none()) && Instant::now() < deadline {
                 std::thread::sleep(Duration::from_millis(10));
             }
         }
+        self.latencies(&done, updates.len() - done.len())
+    }
 
-        let mut latencies = Latencies { acknowledged: vec![], solved: vec![] };
-        for sent in &done {
+    /// Returns the latencies of the updates that are `done`, and of so many `unanswered` ones.
+    fn latencies(&self, done: &[Sent], unanswered: usize) -> Latencies {
+        let mut latencies = Latencies {
+            acknowledged: vec![TIMEOUT; unanswered],
+            solved: vec![TIMEOUT; unanswered * self.subscribers[0].len()],
+        };
+        for sent in done {
             let latency = |time: Option<Instant>| time.map_or(TIMEOUT, |time| time - sent.due);
             latencies.acknowledged.push(latency(sent.acknowledged.map(|observed| observed.time)));
             latencies.solved.extend(self.solved_times(sent).map(latency));
         }
-        let unanswered = updates.len() - done.len();
-        latencies.acknowledged.resize(updates.len(), TIMEOUT);
-        latencies
-            .solved
-            .resize(latencies.solved.len() + unanswered * self.subscribers[0].len(), TIMEOUT);
         latencies
     }
 
