@@ -361,7 +361,7 @@ mod tests {
     fn closed_store_is_unlocked_while_a_child_process_has_its_descriptor() {
         let folder = tempfile::tempdir().unwrap();
         let storage = FolderStorage::open(folder.path()).unwrap();
-        let _inherited = storage.lock.as_ref().unwrap().0.try_clone().unwrap();
+        let _inherited = storage.lock.as_ref().unwrap().file.try_clone().unwrap();
 
         drop(storage);
 
