@@ -2,7 +2,6 @@
 //! their default timeouts.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::FutureExt;
@@ -21,11 +20,6 @@ use weir_protocol::stream::options::StreamOptions;
 use weir_protocol::values::timestamp::Timestamp;
 use weir_runtime::clock::Clock;
 use weir_runtime::config::NodeConfig;
-use weir_runtime::entropy::Entropy;
-use weir_runtime::environment::Environment;
-use weir_runtime::origin::Scope;
-use weir_runtime::recorder::{EventSink, Record, Recorder};
-use weir_runtime::stopwatch::WorkCost;
 use weir_runtime::timeline::Timeline;
 use weir_session::error::NodeError;
 use weir_simulation::cluster::store::Store;
@@ -37,17 +31,11 @@ use weir_stream::frame_channel::ClientSocket;
 
 use crate::shared_storage::SharedStorage;
 use crate::support::TestRng;
-use crate::support::live_sessions::add_cost;
+use crate::support::live_sessions::{add_cost, plain_environment};
 use crate::support::sweep::sample_or_full;
 
 const MINUTE: Duration = Duration::from_secs(60);
 const HOUR: Duration = Duration::from_secs(3_600);
-
-struct NoEvents;
-
-impl EventSink for NoEvents {
-    fn accept(&self, _: Record, _: &Scope) {}
-}
 
 /// A machine on which one node after another runs with the same store.
 struct Machine {
@@ -88,18 +76,7 @@ impl Machine {
 
     fn start(&self) -> Node {
         let id = NodeId::default();
-        let clock = self.clock();
-        let environment = Environment {
-            node: id,
-            entropy: Entropy::seeded(clock.now().nanoseconds(), id),
-            recorder: Recorder::new(id, clock.clone(), Arc::new(NoEvents)),
-            clock,
-            work_cost: WorkCost::Charged { picoseconds_per_nonzero: 1_000 },
-            cpu: None,
-            links: None,
-            keys: None,
-            fault_injector: None,
-        };
+        let environment = plain_environment(self.clock());
         let folder = self.storage.clone().map(|storage| Box::new(storage) as Box<dyn SessionLog>);
         let redis =
             self.redis.as_ref().map(|store| Box::new(store.mount(id)) as Box<dyn SessionLog>);

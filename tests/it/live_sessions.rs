@@ -2,12 +2,13 @@
 //! resulting frames and verdicts.
 
 use futures_util::FutureExt;
-use futures_util::future::join_all;
-use weir_node::{NewSession, Node, OpenedSession};
+use futures_util::future::{join, join_all};
+use weir_node::{NewSession, Node, OpenedSession, Placement};
 use weir_policy::ids::{NodeId, SessionId, SystemVersion, UpdateKey, UpdateSource};
 use weir_protocol::status::SessionState;
 use weir_protocol::stream::follow::Follow;
 use weir_protocol::stream::frame::{EndReason, Frame, FrameBody};
+use weir_runtime::clock::Clock;
 use weir_runtime::config::NodeConfig;
 use weir_session::error::NodeError;
 use weir_session::query::Unknowns;
@@ -16,7 +17,7 @@ use weir_solver::advanced::{EditError, LinearSystem};
 use weir_solver::{BoundKind, Change, MethodName, Options, Update, gallery};
 use weir_stream::frame_channel::{ClientSocket, FrameReceiver};
 
-use crate::support::live_sessions::{accepted, add_cost, live_session};
+use crate::support::live_sessions::{accepted, add_cost, live_session, plain_environment};
 use crate::support::system::TestSystem;
 use crate::support::{dense_solution, to_dense};
 
@@ -177,6 +178,35 @@ async fn updates_are_atomic_and_idempotent() {
     oracle.b[1] += 0.5;
     subscriber.wait_for_convergence(1).await;
     subscriber.assert_matches(&oracle);
+}
+
+#[actix_rt::test(system = "TestSystem")]
+async fn requests_that_wait_together_are_solved_together_and_before_a_later_read() {
+    // On one thread, the session runs only once this test has sent all requests.
+    let environment = plain_environment(Clock::system());
+    let node = Node::start(&NodeConfig::for_cores(1), environment, Placement::OneThread, None);
+    let system = gallery::diagonally_dominant(40, 200, 5).unwrap();
+    let mut oracle = DenseOracle::new(&system);
+    let opened = node.open(live_session(system, MethodName::Hybrid)).await.unwrap();
+    let (session, mut subscriber) = Subscriber::new(opened, 40);
+    subscriber.wait_for_convergence(0).await;
+
+    let requests = (0..5).map(|row| {
+        oracle.b[row] += 1.0;
+        node.apply_updates(session, vec![add_cost(row, 1.0)])
+    });
+    let (replies, solution) = join(join_all(requests), node.solution(session)).await;
+    let verdicts = Vec::from_iter(replies.into_iter().flat_map(|reply| reply.unwrap().verdicts));
+    assert_eq!(verdicts, [1, 2, 3, 4, 5].map(accepted));
+    assert_eq!(solution.unwrap().system_version, SystemVersion(5));
+
+    subscriber.wait_for_convergence(5).await;
+    subscriber.assert_matches(&oracle);
+    let batches = subscriber.received.iter().filter_map(|frame| match &frame.body {
+        FrameBody::CostsAccepted(accepted) => Some(accepted.updates),
+        _ => None,
+    });
+    assert_eq!(Vec::from_iter(batches), [5]);
 }
 
 #[actix_rt::test(system = "TestSystem")]

@@ -7,7 +7,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use actix::{
-    Actor, ActorFutureExt, AsyncContext, Context, Handler, Recipient, SpawnHandle, WrapFuture,
+    Actor, ActorFutureExt, AsyncContext, Context, Handler, Message, Recipient, SpawnHandle,
+    WrapFuture,
 };
 use tokio::sync::oneshot;
 use weir_policy::durability::{Durability, StoreActivity};
@@ -97,9 +98,18 @@ pub struct Session {
     links: SessionLinks,
     state: State,
     publisher: Publisher,
+    /// The updates that have been taken from the mailbox, and that precede any other input.
+    waiting_updates: Vec<ApplyUpdates>,
     timers: BTreeMap<Timer, SpawnHandle>,
     seeded_bugs: SeededBugs,
 }
+
+/// Session → Session: dispatches the waiting updates, after the messages that are already in the mailbox.
+///
+/// A busy event loop reads many requests in one turn. Solving and publishing each on its own would keep it behind.
+#[derive(Message)]
+#[rtype(result = "()")]
+struct DispatchUpdates;
 
 impl Session {
     pub fn new(
@@ -147,17 +157,33 @@ impl Session {
             links,
             state: State::new(seed, context),
             publisher,
+            waiting_updates: vec![],
             timers: BTreeMap::new(),
             seeded_bugs,
             environment,
         }
     }
 
+    /// Handles an input, after the updates that have arrived before it.
+    fn dispatch(&mut self, input: Input, ctx: &mut Context<Self>) {
+        self.dispatch_updates(ctx);
+        self.run_state_machine(input, ctx);
+    }
+
+    fn dispatch_updates(&mut self, ctx: &mut Context<Self>) {
+        if self.waiting_updates.len() > 1 {
+            let requests = std::mem::take(&mut self.waiting_updates);
+            self.run_state_machine(Input::WaitingUpdates(requests), ctx);
+        } else if let Some(ApplyUpdates { updates, span, reply_to }) = self.waiting_updates.pop() {
+            self.run_state_machine(Input::Updates { updates, span, reply_to }, ctx);
+        }
+    }
+
     /// Feeds an input to the state machine and performs its effects, then does the same for any
     /// follow-up inputs.
-    fn dispatch(&mut self, input: Input, ctx: &mut Context<Self>) {
+    fn run_state_machine(&mut self, input: Input, ctx: &mut Context<Self>) {
         self.environment.recorder.trace(self.id, || labels::of_input(&input));
-        if matches!(input, Input::Updates { .. } | Input::Feed(_)) {
+        if matches!(input, Input::Updates { .. } | Input::WaitingUpdates(_) | Input::Feed(_)) {
             let clock = &self.environment.clock;
             self.state.set_node_time(clock.now(), clock.wall());
         }
@@ -400,16 +426,27 @@ impl Handler<ApplyUpdates> for Session {
     type Result = ();
 
     fn handle(&mut self, request: ApplyUpdates, ctx: &mut Self::Context) {
-        let ApplyUpdates { updates, span, reply_to } = request;
         if self.environment.should_fill_queues() && self.state.update_rejection().is_none() {
             let full = NodeError::TooManyPending {
                 pending: MAX_PENDING_EDITS,
                 max_pending: MAX_PENDING_EDITS,
             };
             // A failed send only means that the caller has disconnected.
-            return drop(reply_to.send(Err(full)));
+            return drop(request.reply_to.send(Err(full)));
         }
-        self.dispatch(Input::Updates { updates, span, reply_to }, ctx);
+
+        if self.waiting_updates.is_empty() {
+            ctx.notify(DispatchUpdates);
+        }
+        self.waiting_updates.push(request);
+    }
+}
+
+impl Handler<DispatchUpdates> for Session {
+    type Result = ();
+
+    fn handle(&mut self, _: DispatchUpdates, ctx: &mut Self::Context) {
+        self.dispatch_updates(ctx);
     }
 }
 

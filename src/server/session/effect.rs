@@ -23,8 +23,8 @@ use weir_stream::publisher::NumberedBody;
 
 use crate::error::NodeError;
 use crate::messages::{
-    ApplyFeed, Challenge, FromCoordinator, RequestCertificate, SessionEnded, StoreWrite, Subscribe,
-    ToCoordinator, UpdateVerdicts, Verification,
+    ApplyFeed, ApplyUpdates, Challenge, FromCoordinator, RequestCertificate, SessionEnded,
+    StoreWrite, Subscribe, ToCoordinator, UpdateVerdicts, Verification,
 };
 use crate::query::{Query, QueryReply};
 use crate::solve::{FinishedSetup, Quantum, QuantumReport, Solve, SourcedUpdate, WorkerFailure};
@@ -40,6 +40,8 @@ pub enum Input {
         span: Option<SpanIds>,
         reply_to: oneshot::Sender<UpdateReply>,
     },
+    /// Several requests with updates, which have waited in the mailbox together. They share one solve.
+    WaitingUpdates(Vec<ApplyUpdates>),
     /// A request to read the session.
     Query {
         query: Query,

@@ -139,6 +139,10 @@ pub(crate) fn of_input(input: &Input) -> Option<(Role, Role, Label)> {
     let new = Label::new;
     let (from, label) = match input {
         Input::Started => (Role::Directory, new("Start")),
+        Input::WaitingUpdates(requests) => {
+            let count = requests.iter().map(|request| request.updates.len()).sum();
+            (Role::Node, new("ApplyUpdates").detail(updates(count)))
+        }
         Input::Updates { updates: list, .. } => {
             (Role::Node, new("ApplyUpdates").detail(updates(list.len())))
         }

@@ -19,7 +19,7 @@ use weir_runtime::event::Event;
 
 use crate::effect::Effect;
 use crate::error::NodeError;
-use crate::messages::{ApplyFeed, FeedStep};
+use crate::messages::{ApplyFeed, ApplyUpdates, FeedStep};
 use crate::solve::{SourcedUpdate, UpdateVerdict};
 use crate::state::State;
 use crate::update_log::first_deferral;
@@ -100,7 +100,9 @@ impl State {
 
         // The log counts the batch only if it accepts it.
         let number = self.log.batches_received() + 1;
-        self.on_updates(updates, None, reply_to);
+        if self.enqueue_updates(ApplyUpdates { updates, span: None, reply_to }) {
+            self.request_quantum();
+        }
         if self.log.batches_received() == number {
             self.feed.batch =
                 Some(Batch { number, cursor, remaining: Span { end, places, gaps }, deferred_to });

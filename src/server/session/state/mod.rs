@@ -78,7 +78,7 @@ use weir_solver::{CancelToken, Solver};
 use weir_stream::publisher::{Audience, NumberedBody};
 
 use crate::effect::{Effect, Input, Timer};
-use crate::messages::{RestoredState, SessionSeed, Subscribe, ToCoordinator};
+use crate::messages::{ApplyUpdates, RestoredState, SessionSeed, Subscribe, ToCoordinator};
 use crate::solve::Solve;
 use crate::state::feeds::PendingFeed;
 pub use crate::state::queries::MAX_PENDING_QUERIES;
@@ -407,10 +407,10 @@ impl State {
         self.now = now;
         match input {
             Input::Started => self.start(),
-            Input::Updates { updates, reply_to, .. } if updates.is_empty() => {
-                self.on_empty_batch(reply_to)
+            Input::Updates { updates, span, reply_to } => {
+                self.on_updates([ApplyUpdates { updates, span, reply_to }])
             }
-            Input::Updates { updates, span, reply_to } => self.on_updates(updates, span, reply_to),
+            Input::WaitingUpdates(requests) => self.on_updates(requests),
             Input::Feed(request) => self.on_feed(request),
             Input::Query { query, reply_to } => self.on_query(query, reply_to),
             Input::QuantumDone(result) => self.on_quantum_done(result),

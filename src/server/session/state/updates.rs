@@ -5,43 +5,58 @@ use weir_protocol::storage::record::{Checkpoint, LoggedUpdates, SessionRecord};
 use weir_protocol::stream::frame::{CostsAccepted, DurabilityChanged, EndReason, FrameBody};
 use weir_runtime::event::Event;
 use weir_runtime::measurement::Measurement;
-use weir_runtime::origin::SpanIds;
 use weir_store::StorageError;
 
 use crate::effect::{Effect, Timer, UpdateReply};
 use crate::error::NodeError;
-use crate::messages::UpdateVerdicts;
-use crate::solve::{QuantumReport, SourcedUpdate, UpdateVerdict};
+use crate::messages::{ApplyUpdates, UpdateVerdicts};
+use crate::solve::{QuantumReport, UpdateVerdict};
 use crate::state::State;
 use crate::state::lifecycle::Lifecycle;
 use crate::update_log::{FailureResponse, StoreEvent};
 
 impl State {
-    pub(super) fn on_updates(
-        &mut self,
-        updates: Vec<SourcedUpdate>,
-        span: Option<SpanIds>,
-        reply_to: oneshot::Sender<UpdateReply>,
-    ) {
-        if reply_to.is_closed() {
-            // The sender has disconnected and would never learn that the updates were applied.
-            return;
-        }
-        if let Some(error) = self.update_rejection() {
-            return self.effects.push(Effect::ReplyToUpdates(reply_to, Err(error)));
-        }
-        if self.log.enqueue(updates, reply_to, self.now, &mut self.effects) {
-            self.record_activity();
-            if let Some(span) = span {
-                self.trace_batch(span);
+    pub(super) fn on_updates(&mut self, requests: impl IntoIterator<Item = ApplyUpdates>) {
+        let mut has_queued = false;
+        for request in requests {
+            if request.updates.is_empty() {
+                self.on_empty_batch(request.reply_to);
+            } else {
+                has_queued |= self.enqueue_updates(request);
             }
+        }
+        if has_queued {
             // If the solve is on a worker, the updates go with the next quantum.
             self.request_quantum();
         }
     }
 
+    /// Returns whether the updates were queued.
+    pub(super) fn enqueue_updates(
+        &mut self,
+        ApplyUpdates { updates, span, reply_to }: ApplyUpdates,
+    ) -> bool {
+        if reply_to.is_closed() {
+            // The sender has disconnected and would never learn that the updates were applied.
+            return false;
+        }
+        if let Some(error) = self.update_rejection() {
+            self.effects.push(Effect::ReplyToUpdates(reply_to, Err(error)));
+            return false;
+        }
+
+        let is_queued = self.log.enqueue(updates, reply_to, self.now, &mut self.effects);
+        if is_queued {
+            self.record_activity();
+            if let Some(span) = span {
+                self.trace_batch(span);
+            }
+        }
+        is_queued
+    }
+
     /// Tells a client whether the session accepts updates, without waiting for the solver.
-    pub(super) fn on_empty_batch(&mut self, reply_to: oneshot::Sender<UpdateReply>) {
+    fn on_empty_batch(&mut self, reply_to: oneshot::Sender<UpdateReply>) {
         let accepted = UpdateVerdicts { verdicts: vec![], persistence: None };
         let reply = self.update_rejection().map_or(Ok(accepted), Err);
         if reply.is_ok() {
