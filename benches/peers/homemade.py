@@ -195,9 +195,9 @@ async def serve(folder: Path) -> None:
 
     runner = web.AppRunner(app, access_log=None)
     await runner.setup()
-    listener = socket.create_server(("127.0.0.1", 0))
-    await web.SockSite(runner, listener).start()
-    print(f"http://127.0.0.1:{listener.getsockname()[1]}", flush=True)
+    server_socket = socket.create_server(("127.0.0.1", 0))
+    await web.SockSite(runner, server_socket).start()
+    print(f"http://127.0.0.1:{server_socket.getsockname()[1]}", flush=True)
     await asyncio.Future()
 
 

@@ -1,7 +1,7 @@
 //! weir beside `peers/homemade.py`, the service that a team would write instead.
 //!
 //! Both sync each update before they acknowledge it. Each run has a new server, and no warm-up. weir has its
-//! default settings, apart from the limit on the size of a body.
+//! default limits, unless the system is too large to upload with them.
 
 mod traffic;
 mod workload;
@@ -151,12 +151,15 @@ fn cell(figures: impl Iterator<Item = u64>) -> String {
 }
 
 impl Server {
-    fn start(self, folder: &Path) -> Process {
+    fn start(self, folder: &Path, workload: Workload) -> Process {
         let folder = folder.to_str().expect("a UTF-8 path");
         match self {
             Self::Weir => {
-                let limits = ["--max-body", "1GiB", "--max-body-memory", "2GiB"];
-                Process::weir(&[&["--store", folder, "--log-level", "error"], &limits[..]].concat())
+                let mut arguments = vec!["--store", folder, "--log-level", "error"];
+                if workload == Workload::Million {
+                    arguments.extend(["--max-body", "1GiB", "--max-body-memory", "2GiB"]);
+                }
+                Process::weir(&arguments)
             }
             Self::Script => {
                 let script = concat!(env!("CARGO_MANIFEST_DIR"), "/benches/peers/homemade.py");
@@ -191,7 +194,7 @@ impl Setting<'_> {
     fn measure(&self, server: Server, rate: u64) -> Figures {
         let folder =
             tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).expect("a temporary directory");
-        let server = server.start(folder.path());
+        let server = server.start(folder.path(), self.workload);
         let address = server.address;
 
         let open = |_| Client::connect(address).open_session(self.system, json!({}));
@@ -203,7 +206,7 @@ impl Setting<'_> {
         let mut clients = Clients::connect(self.runtime, address, self.transport);
         for (number, session) in sessions.iter().enumerate() {
             let count = if number == 0 { self.subscribers.into() } else { 1 };
-            clients.subscribe(self.runtime, (address, session), self.system.order(), count);
+            clients.subscribe(self.runtime, address, session, self.system.order(), count);
         }
 
         let (cpu_time, latencies) = server.cpu_time_during(|| clients.run(&updates, rate));

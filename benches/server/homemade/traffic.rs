@@ -2,7 +2,7 @@
 //!
 //! This thread writes, because its timer is exact. One other thread reads all connections.
 
-use std::io::Write;
+use std::io::{ErrorKind, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::sync::{Arc, Mutex};
@@ -135,7 +135,8 @@ impl Clients {
     pub(super) fn subscribe(
         &mut self,
         runtime: &Handle,
-        (address, session): (SocketAddr, &Session),
+        address: SocketAddr,
+        session: &Session,
         order: usize,
         count: usize,
     ) {
@@ -164,7 +165,7 @@ impl Clients {
     pub(super) fn run(&mut self, updates: &[(usize, Vec<u8>)], rate: u64) -> Latencies {
         let start = Instant::now();
         let deadline = due_time(start, rate, updates.len()) + TIMEOUT;
-        let mut done = self.send_all(updates, (start, rate), deadline);
+        let mut done = self.send_all(updates, start, rate, deadline);
         while done.len() < updates.len()
             && let Some((_, sent)) = self.next_response(deadline)
         {
@@ -196,7 +197,8 @@ impl Clients {
     fn send_all(
         &mut self,
         updates: &[(usize, Vec<u8>)],
-        (start, rate): (Instant, u64),
+        start: Instant,
+        rate: u64,
         deadline: Instant,
     ) -> Vec<Sent> {
         let mut done = vec![];
@@ -270,7 +272,10 @@ fn write_until(socket: &mut TcpStream, mut bytes: &[u8], deadline: Instant) -> b
     while !bytes.is_empty() && Instant::now() < deadline {
         match socket.write(bytes) {
             Ok(length) => bytes = &bytes[length..],
-            Err(_) => std::thread::sleep(Duration::from_millis(1)),
+            Err(error) if error.kind() == ErrorKind::WouldBlock => {
+                std::thread::sleep(Duration::from_millis(1));
+            }
+            Err(_) => return false,
         }
     }
     bytes.is_empty()

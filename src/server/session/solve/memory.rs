@@ -20,8 +20,8 @@ pub(super) const UNCONDITIONAL_BYTES: u64 = 64 << 10;
 /// The memory of the solver's copies of `A` for updates, for each of its entries and rows.
 const PREPARED_BYTES_PER_ENTRY: u64 = 30;
 
-/// A system is prepared for updates only up to this many entries and rows, which takes about 5 ms. A node has
-/// too few larger ones for a burst, and their first solution should not wait.
+/// A system is prepared for updates only up to this many entries and rows. The first solution of a larger one
+/// should not wait.
 const MAX_PREPARED_ENTRIES: u64 = 200_000;
 
 /// The size of a solve's data, and the state of its reservations.

@@ -146,7 +146,7 @@ impl DirectEngine {
     }
 
     /// Checks once, when half of the first ordering is earned, whether a factor can be faster than an `iteration`
-    /// at all. That of a random graph cannot, and its ordering would take as long as a hundred updates.
+    /// at all. That of a random graph cannot, and its ordering would take as long as many updates.
     pub(crate) fn check_front(&mut self, system: &System, iteration: f64) {
         let size = system.size();
         let predicted = self.factor_cost(size);
