@@ -306,8 +306,8 @@ class Matrix:
 
         if np.array_equal(new.indptr, current.indptr) and np.array_equal(new.indices, current.indices):
             positions = np.flatnonzero(new.data != current.data)
-            major = np.searchsorted(current.indptr, positions, "right") - 1
-            minor = current.indices[positions].astype(np.int64)
+            major = _major_indices(current, positions)
+            minor = current.indices[positions]
             values = new.data[positions]
             rows, cols = (major, minor) if current.format == "csr" else (minor, major)
             # Unchanged entries are already known to be finite.
@@ -334,6 +334,15 @@ class Matrix:
         array = type(current)((data, indices, current.indptr + added.astype(current.indptr.dtype)), shape=current.shape)
         array.has_canonical_format = True
         self._array = array
+
+
+def _major_indices(array: CompressedMatrix, positions: Array) -> Array:
+    """Return the row, or for CSC the column, of each of the ascending `positions` in ``array.data``."""
+    if len(positions) < len(array.indptr):
+        return np.searchsorted(array.indptr, positions, "right") - 1
+    # For a bulk update, listing the rows of all entries is several times faster than a search for each.
+    majors = np.arange(len(array.indptr) - 1, dtype=array.indices.dtype)
+    return np.repeat(majors, np.diff(array.indptr))[positions]
 
 
 def _values_at(array: CompressedMatrix, rows: Array, cols: Array) -> Vector:
