@@ -449,6 +449,7 @@ class Session:
         }
         # A server without a store omits `durability`. It loses whole sessions, so there is nothing to replay.
         update.durable_at = time.monotonic() + delays[ack.get("durability", "durable")]
+        update.nbytes = sum(map(len, body))
 
         self._log.append((self._version, update))
         self._version = ack["system_version"]

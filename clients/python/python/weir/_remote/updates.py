@@ -29,6 +29,8 @@ class Update:
         The sender's sequence number for this update.
     durable_at : float or None
         The `time.monotonic` value from which it is considered durable, or None until it is first acknowledged.
+    nbytes : int
+        The size of its request body, once it has been acknowledged.
     """
 
     arrays: Mapping[str, Array]
@@ -36,6 +38,7 @@ class Update:
     is_replacement: bool = False
     sequence: int = 0
     durable_at: float | None = None
+    nbytes: int = 0
 
     @property
     def count(self) -> int:
@@ -44,12 +47,6 @@ class Update:
             edits = (items for field, items in self.document.items() if field != "timestamp")
             return sum(map(len, edits)) or 1  # Removing all outputs is an edit too.
         return sum(len(array) for name, array in self.arrays.items() if name.endswith("_values"))
-
-    @property
-    def nbytes(self) -> int:
-        if self.document is not None:
-            return len(json.dumps(self.document))
-        return sum(array.nbytes for array in self.arrays.values())
 
     def request(self, source: str, at_least: int) -> tuple[str, str, Sequence[bytes], str]:
         """Return the HTTP method, the target relative to the session, the body and its content type."""
