@@ -9,6 +9,8 @@ from dataclasses import KW_ONLY, dataclass, fields
 from itertools import islice, repeat
 from typing import TYPE_CHECKING, Any, Generic, Literal, NamedTuple, Protocol, TypeVar
 
+import numpy as np
+
 from weir._errors import UnknownName, WeirError
 from weir._live.names import Id, by_name, unknown_name
 from weir._solve import BoundKind
@@ -126,6 +128,7 @@ class OutputValue:
 
 
 VALUE_COLUMNS = [field.name for field in fields(OutputValue) if field.name != "device_name"]
+NUMBER_COLUMNS = {"value", "error_bound", "min", "max", "loading", "base"}
 
 
 def title(name: Id, device_name: str | None) -> str:
@@ -366,8 +369,15 @@ def value_table(
     rows: Iterable[tuple[object, ...]], outer_index: list[str], device_names: Mapping[Any, str]
 ) -> pandas.DataFrame:
     """Return a table whose rows are the items of `outer_index` followed by a `value_row`."""
-    numbers = dict.fromkeys(("value", "error_bound", "min", "max", "loading", "base"), float)
-    values = table(rows, outer_index + VALUE_COLUMNS).astype(numbers)
+    pandas = importlib.import_module("pandas")
+    names = outer_index + VALUE_COLUMNS
+    # Columns that have their final types spare pandas `astype` and `set_index`, which take milliseconds on any table.
+    cells = np.array(list(rows), object).reshape(-1, len(names))
+    columns: dict[str, Any] = dict(zip(names, cells.T))
+    columns |= {name: columns[name].astype(float) for name in NUMBER_COLUMNS}
     if device_names:
-        values.insert(0, "device_name", list(map(device_names.get, values["name"])))
-    return values.set_index([*outer_index, "name"])
+        columns = {"device_name": list(map(device_names.get, columns["name"])), **columns}
+
+    levels = [pandas.Index(columns.pop(name).tolist(), name=name) for name in (*outer_index, "name")]
+    index = pandas.MultiIndex.from_arrays(levels) if outer_index else levels[0]
+    return pandas.DataFrame(columns, index)
