@@ -33,6 +33,8 @@ LimitsLike: TypeAlias = DenseLike | None
 """One limit, or one for each item. None, NaN and infinity mean no limit."""
 
 MAX_INDEX = 2**31 - 1
+_INTEGERS = (int, np.integer)
+"""As `int | np.integer` in `as_id`, the union would be built again for each end of each edge."""
 
 
 def is_single(ids: object) -> bool:
@@ -51,7 +53,7 @@ def as_id(item: object, name: str) -> Id:
     """Return a non-negative index or a string. `name` identifies the argument in error messages."""
     if isinstance(item, str):
         return str(item)
-    if isinstance(item, int | np.integer) and not isinstance(item, bool) and 0 <= item <= MAX_INDEX:
+    if isinstance(item, _INTEGERS) and not isinstance(item, bool) and 0 <= item <= MAX_INDEX:
         return int(item)
     detail = f"{name}: expected a string or an index from 0 to {MAX_INDEX}, found {item!r}"
     raise InvalidSystem(detail, "invalid_system")
