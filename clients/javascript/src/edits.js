@@ -1,5 +1,6 @@
 // The methods that edit a live system, and their updates in the form of the HTTP API, which both backends take.
 
+import { toArray } from './input.js';
 import { countTerms } from './named_inputs.js';
 import { toUpdate } from './network.js';
 
@@ -127,7 +128,7 @@ function appendEntries(update, { change, rows, cols, values }) {
 }
 
 function append(object, field, items) {
-  object[field] ??= [];
   const list = object[field];
-  for (const item of items) list.push(item);
+  if (list) for (const item of items) list.push(item);
+  else object[field] = toArray(items);
 }

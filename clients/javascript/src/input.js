@@ -85,6 +85,13 @@ function copy(Type, isValid, expected, list, name, code) {
   return copied;
 }
 
+/** Copies a list into a plain array. For a typed array, this is several times faster than spreading it. */
+export function toArray(list) {
+  const array = new Array(list.length);
+  for (let i = 0; i < array.length; i++) array[i] = list[i];
+  return array;
+}
+
 export const floats = (list, name, code) => copy(Float64Array, Number.isFinite, 'a finite number', list, name, code);
 const indices = (list, name, code) => copy(Uint32Array, isIndex, 'a non-negative integer', list, name, code);
 const hasLabels = list => Array.isArray(list) && list.some(id => typeof id === 'string');

@@ -2,7 +2,7 @@
 
 import { toHex } from '../bytes.js';
 import { encodeEdges } from '../edits.js';
-import { LAYOUTS, toSnakeCase } from '../input.js';
+import { LAYOUTS, toArray, toSnakeCase } from '../input.js';
 
 /** @import * as api from '../index.js' */
 
@@ -13,7 +13,7 @@ export function randomId() {
 
 function encodeMatrix({ size, layout, first, second, values }) {
   const [firstName, secondName] = LAYOUTS[layout].map(toSnakeCase);
-  const data = { [firstName]: [...first], [secondName]: [...second], values: [...values] };
+  const data = { [firstName]: toArray(first), [secondName]: toArray(second), values: toArray(values) };
   return { rows: size, cols: size, format: layout, data };
 }
 
@@ -23,11 +23,11 @@ export function encodeSystem(system, x0) {
     matrix: edges ? undefined : encodeMatrix(system),
     edges: edges && encodeEdges(edges),
     ground,
-    vector: [...system.b],
+    vector: toArray(system.b),
     labels,
     inputs,
     outputs,
-    initial_guess: x0 && [...x0],
+    initial_guess: x0 && toArray(x0),
   };
 }
 
