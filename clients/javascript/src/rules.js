@@ -58,8 +58,10 @@ export function checked(object, fields, path, code) {
     throw invalid(code, path, `the fields ${known}`, `the unknown field ${unknown}`);
   }
 
-  for (const [name, fieldRule] of Object.entries(fields)) {
-    checkedValue(object[name], fieldRule, `${path}.${name}`, code);
+  // This runs for every edge of a network, so it builds the path of a field only for an error.
+  for (const name in fields) {
+    const { isValid, expected } = fields[name];
+    if (!isValid(object[name])) throw invalid(code, `${path}.${name}`, expected, describe(object[name]));
   }
   return object;
 }
