@@ -103,7 +103,23 @@ impl Disk {
 
     /// Returns the length of the file `name`, if that is still the one with this `identity`.
     pub(super) fn length_if_same(&self, name: &str, identity: FileIdentity) -> Option<u64> {
-        let metadata = fs::metadata(self.path(name)).ok()?;
+        let path = self.path(name);
+
+        // Once the times of a file were read, Linux gives its next write a new one. Each commit would then
+        // have to write the journal's inode too.
+        #[cfg(target_os = "linux")]
+        {
+            use rustix::fs::{AtFlags, CWD, StatxFlags, makedev, statx};
+
+            let wanted = StatxFlags::INO | StatxFlags::SIZE;
+            if let Ok(found) = statx(CWD, &path, AtFlags::empty(), wanted) {
+                let device = makedev(found.stx_dev_major, found.stx_dev_minor);
+                let is_same = FileIdentity { device, inode: found.stx_ino } == identity;
+                return is_same.then_some(found.stx_size);
+            }
+        }
+
+        let metadata = fs::metadata(path).ok()?;
         (FileIdentity::of(&metadata) == identity).then_some(metadata.len())
     }
 
