@@ -2,12 +2,17 @@
 //!
 //! A journal is removed only after all its entries are durable elsewhere. Until then, readers apply it
 //! on top of the files, which gives the same result however far the compaction has come.
+//!
+//! A compaction pauses between two sessions, unless it is hurried. Without that, the syncs of a thousand
+//! files would delay the commits and the solves of all sessions for a second.
 
 use std::collections::BTreeSet;
 use std::io;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::mpsc::{self, Receiver, Sender};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread::{self, JoinHandle};
+use std::time::Duration;
 
 use weir_policy::ids::SessionId;
 
@@ -17,6 +22,9 @@ use super::journal::Journal;
 use super::manifest::Manifest;
 use super::session_files::SessionFiles;
 
+/// The pause after each session. Moving a small one takes about a fifth of it.
+pub(super) const PAUSE: Duration = Duration::from_millis(5);
+
 /// The journals that take no more entries, and the thread that compacts them.
 pub(super) struct Compaction {
     disk: Disk,
@@ -25,6 +33,8 @@ pub(super) struct Compaction {
     sealed: Vec<Arc<SealedJournal>>,
     superseded: Superseded,
     thread: Option<JoinHandle<io::Result<()>>>,
+    /// The thread pauses for as long as this exists. Nothing is ever sent.
+    leisure: Option<Sender<()>>,
 }
 
 /// The sessions whose sealed entries the active journal makes obsolete, and that are not moved.
@@ -49,7 +59,14 @@ struct SealedJournal {
 
 impl Compaction {
     pub(super) fn new(disk: Disk, files: Arc<SessionFiles>) -> Self {
-        Self { disk, files, sealed: vec![], superseded: Superseded::default(), thread: None }
+        Self {
+            disk,
+            files,
+            sealed: vec![],
+            superseded: Superseded::default(),
+            thread: None,
+            leisure: None,
+        }
     }
 
     /// Returns the journals that have not been compacted, oldest first.
@@ -88,9 +105,13 @@ impl Compaction {
         let remaining = [(active.number(), active.bytes())].into();
         let disk = self.disk.clone();
         let files = self.files.clone();
+        let (leisure, hurry) = mpsc::channel();
+        self.leisure = Some(leisure);
 
         let compact_all = move || {
-            sealed.iter().try_for_each(|sealed| sealed.move_sessions(&files, &superseded))?;
+            for sealed in &sealed {
+                sealed.move_sessions(&files, &superseded, &hurry)?;
+            }
             disk.sync_folder()?;
 
             // From here on, a recovery ignores the sealed journals.
@@ -106,8 +127,14 @@ impl Compaction {
         self.superseded.lock().insert(session);
     }
 
+    /// Lets a running compaction finish without pauses.
+    pub(super) fn hurry(&mut self) {
+        self.leisure = None;
+    }
+
     /// Waits for the compaction that was started, if any. After a failure, its journals stay pending.
     pub(super) fn wait(&mut self) -> io::Result<()> {
+        self.hurry();
         if let Some(thread) = self.thread.take() {
             thread
                 .join()
@@ -126,7 +153,12 @@ impl Drop for Compaction {
 }
 
 impl SealedJournal {
-    fn move_sessions(&self, files: &SessionFiles, superseded: &Superseded) -> io::Result<()> {
+    fn move_sessions(
+        &self,
+        files: &SessionFiles,
+        superseded: &Superseded,
+        hurry: &Receiver<()>,
+    ) -> io::Result<()> {
         let already_moved = self.moved.load(Ordering::Relaxed);
         for (session, change) in self.journal.sessions().skip(already_moved) {
             if !superseded.contains(session) {
@@ -139,6 +171,8 @@ impl SealedJournal {
                 if superseded.contains(session) {
                     files.remove(session)?;
                 }
+                // This returns at once if the sender is gone.
+                let _ = hurry.recv_timeout(PAUSE);
             }
             self.moved.fetch_add(1, Ordering::Relaxed);
         }

@@ -9,6 +9,7 @@ use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, mpsc};
+use std::time::Instant;
 
 use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
@@ -16,6 +17,7 @@ use tempfile::TempDir;
 use weir_policy::ids::{SessionId, SystemVersion};
 
 use super::FolderStorage;
+use super::compaction::PAUSE;
 use super::disk::{Disk, Step};
 use super::entry::Header;
 use crate::{SessionLog, StorageError, StorageWrite, StoredSession};
@@ -607,6 +609,29 @@ fn commits_and_reads_proceed_while_a_compaction_waits_for_the_disk() {
     compact(&mut storage).unwrap();
     assert!(contents(&mut storage) == model);
     assert!(!folder.path().join(deleted.to_string()).exists());
+}
+
+#[test]
+#[expect(clippy::disallowed_methods, reason = "the compaction's thread runs in real time")]
+fn compaction_that_is_not_awaited_pauses_between_sessions() {
+    const SESSIONS: u32 = 10;
+    let folder = scratch_folder();
+    let (synced, syncs) = mpsc::channel();
+    let mut storage = observed(folder.path(), move |step| {
+        let is_compaction = std::thread::current().name() == Some("compaction");
+        if is_compaction && matches!(step, Step::SyncFile(_)) {
+            let _ = synced.send(Instant::now());
+        }
+        Ok(())
+    });
+
+    let writes = Vec::from_iter((1..=SESSIONS).map(|number| checkpoint(id(number.into()), 0)));
+    storage.commit(&writes).unwrap();
+    storage.ensure_open().unwrap().compact_in_background().unwrap();
+
+    // A new file takes one sync.
+    let times = Vec::from_iter(syncs.iter().take(SESSIONS as usize));
+    assert!(times.array_windows().all(|[earlier, later]| *later - *earlier >= PAUSE));
 }
 
 /// Returns a folder in which each of four sessions has records in its file and in `journal-1`.

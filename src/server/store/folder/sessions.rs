@@ -261,7 +261,9 @@ impl Sessions {
         // A small disk needs small journals. A compaction may also remove the cause of a failure.
         let limit = COMPACTION_BYTES.min(batch.spare_bytes.unwrap_or(0) / 4);
         let is_due = self.active.bytes() > limit || !failures.is_empty();
-        if is_due && !self.compaction.is_pending() {
+        if is_due && self.compaction.is_pending() {
+            self.compaction.hurry();
+        } else if is_due {
             // `make_room` reports the failure once the journal is too large.
             drop(self.start_compaction());
         }
