@@ -20,6 +20,7 @@ mod features;
 mod feeds;
 mod files;
 mod fuzz;
+mod group_commits;
 mod http;
 mod isolation;
 mod layers;

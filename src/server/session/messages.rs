@@ -405,6 +405,16 @@ pub struct Persist {
     pub reply_to: Recipient<PersistDone>,
 }
 
+impl Persist {
+    /// Returns the number of updates in the write, and at least 1.
+    pub fn weight(&self) -> usize {
+        match &self.record {
+            StoreWrite::Updates(logged) => logged.updates.len().max(1),
+            StoreWrite::Checkpoint(_) | StoreWrite::Close(_) => 1,
+        }
+    }
+}
+
 /// What a session writes to the store: a full checkpoint, accepted updates, or a marker that it
 /// closed cleanly.
 pub enum StoreWrite {

@@ -186,7 +186,10 @@ impl Handler<WritesQueued> for SessionStore {
     type Result = ();
 
     fn handle(&mut self, _: WritesQueued, ctx: &mut Self::Context) {
-        self.commit_soon(ctx);
+        // A write that arrives during a commit sends this before the store decides to wait for more.
+        if !self.queue.is_awaiting() {
+            self.commit_soon(ctx);
+        }
     }
 }
 
@@ -194,7 +197,7 @@ impl Handler<Commit> for SessionStore {
     type Result = ();
 
     fn handle(&mut self, _: Commit, ctx: &mut Self::Context) {
-        self.commit(ctx);
+        self.commit_group(ctx);
         if self.pending.writes.is_empty() || self.timers.is_retry_set {
             return;
         }

@@ -22,6 +22,7 @@ mod acquisition;
 mod backup;
 mod commit;
 mod deletion;
+mod grouping;
 mod loss;
 mod names;
 mod pending;
@@ -36,7 +37,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use actix::{Actor, Context, Handler, Recipient, WeakRecipient};
+use actix::{Actor, Context, Handler, Recipient, SpawnHandle, WeakRecipient};
 use loss::UnsavedCopy;
 use pending::PendingWrites;
 use recent::RecentSessions;
@@ -127,6 +128,8 @@ struct Timers {
     is_commit_set: bool,
     /// The retry of the writes that a commit has left pending.
     is_retry_set: bool,
+    /// The end of the wait for a group of writes.
+    group_deadline: Option<SpawnHandle>,
 }
 
 impl SessionStore {

@@ -23,7 +23,7 @@ impl SessionStore {
         }
     }
 
-    fn stage(&mut self, message: Persist) {
+    pub(super) fn stage(&mut self, message: Persist) {
         let Persist { session, record: contents, ticket, reply_to } = message;
         let ack = PendingAck { ticket, reply_to };
         if self.deleted.contains(session) {
