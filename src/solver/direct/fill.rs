@@ -22,7 +22,7 @@ pub(crate) struct Weights {
     /// The work of a factorization for each entry of the factor, beyond its operations.
     per_entry: f64,
     /// The work of a substitution for each entry that it reads.
-    per_solved_entry: f64,
+    pub per_solved_entry: f64,
 }
 
 impl Weights {

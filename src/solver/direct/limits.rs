@@ -8,9 +8,6 @@ use crate::sparse::size::MatrixSize;
 /// The work of minimum degree beyond [`ordering_work`], for each entry of the largest front.
 const ORDERING_WORK_PER_FRONT_ENTRY: f64 = 2.0;
 
-/// The work of a substitution for each entry of the largest front, with the multifrontal kernel.
-const SOLVE_WORK_PER_FRONT_ENTRY: f64 = 0.5;
-
 /// The largest front of a random graph, as a fraction of its nodes. Sparse graphs rarely have a wider one.
 const MAX_FRONT_FRACTION: f64 = 0.25;
 
@@ -98,23 +95,16 @@ impl FrontCosts {
     }
 }
 
-/// Returns the work of a solve with a factor of the matrix with this `graph`, if its largest front alone takes
-/// more than `max_work`. This is much faster than an ordering, and needs no copy of the matrix.
+/// Estimates the work of a substitution in the largest front alone, for the matrix with this `graph`. This is
+/// much faster than an ordering, and needs no copy of the matrix.
 ///
-/// Returns `None` for a matrix with short rows, because the estimate of the front is far too large for chains.
-pub(crate) fn solve_work_with_wide_front(
-    graph: Adjacency,
-    size: MatrixSize,
-    max_work: f64,
-) -> Option<f64> {
+/// Returns 0 for a matrix with short rows, because the estimate of the front is far too large for chains.
+pub(crate) fn front_solve_work(graph: Adjacency, size: MatrixSize) -> f64 {
     if size.nonzeros <= separator::SHORT_ROW * size.order {
-        return None;
+        return 0.0;
     }
-    let max_width = (max_work / SOLVE_WORK_PER_FRONT_ENTRY).sqrt() as usize;
-    let width = separator::estimate_front(graph, max_width);
-
-    let front_work = SOLVE_WORK_PER_FRONT_ENTRY * (width as f64).powi(2);
-    (width > max_width).then(|| FactorCost::least(size).solve + front_work)
+    let width = separator::estimate_front(graph, 0) as f64;
+    Weights::MULTIFRONTAL.per_solved_entry * width.powi(2)
 }
 
 impl FactorOptions {

@@ -53,7 +53,7 @@ pub use fill::FactorCost;
 use fill::FillEstimate;
 pub(crate) use fill::{ordering_work, test_work};
 use last_test::LastTest;
-pub(crate) use limits::{FactorOptions, solve_work_with_wide_front};
+pub(crate) use limits::{FactorOptions, front_solve_work};
 pub(crate) use ordering::{Graph, inverse, minimum_degree};
 use pivoted_lu::{PanelWorkspace, PivotedLu};
 pub(crate) use refinement::{Block, Convergence, Refinement, RefinementWorkspace, refine};

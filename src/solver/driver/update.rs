@@ -130,7 +130,7 @@ impl Driver {
         Ok(())
     }
 
-    /// Builds the copies of `A` that the first update of a solved system would build. O(nnz).
+    /// Builds the copies of `A`, and the estimates, that the first updates of a solved system would need. O(nnz).
     pub(crate) fn prepare_for_updates(&mut self) {
         if !self.is_settled() || self.surrogate.is_some() {
             return;
@@ -145,6 +145,9 @@ impl Driver {
         }
         if self.options().update_tolerance > 0.0 {
             self.system.is_connected();
+        }
+        if self.engine() == Engine::Iterative {
+            self.direct.estimate_front(&self.system);
         }
     }
 

@@ -265,7 +265,6 @@ impl Pattern {
         // One bit per supernode. A path ends at a marked one, or after the root, whose parent is
         // out of range.
         let mut marks = vec![0_u64; self.count().div_ceil(64)];
-        let mut paths = vec![];
         for mut supernode in nodes.map(|node| self.owners[node as usize] as usize) {
             while supernode < self.count() && marks[supernode / 64] >> (supernode % 64) & 1 == 0 {
                 marks[supernode / 64] |= 1 << (supernode % 64);
@@ -273,6 +272,8 @@ impl Pattern {
             }
         }
 
+        let count: u32 = marks.iter().map(|bits| bits.count_ones()).sum();
+        let mut paths = Vec::with_capacity(count as usize);
         for (word, mut bits) in marks.into_iter().enumerate() {
             while bits != 0 {
                 let supernode = 64 * word + bits.trailing_zeros() as usize;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use crate::direct::{
     Block, EntryChange, Factor, FactorCost, FactorError, FactorOptions, Refinement,
-    RefinementWorkspace, estimated_error, solve_work_with_wide_front,
+    RefinementWorkspace, estimated_error, front_solve_work,
 };
 use crate::driver::attempt::Attempt;
 use crate::driver::settings::Settings;
@@ -43,6 +43,8 @@ pub(in crate::driver) struct DirectEngine {
     log: Option<BTreeMap<(u32, u32), f64>>,
     /// The best prediction so far, for the time without an ordered factor.
     prediction: Option<FactorCost>,
+    /// The estimated work of a substitution in the largest front alone.
+    front_work: Option<f64>,
     /// Whether the prediction has been compared with the largest front.
     has_checked_front: bool,
     /// The work that a factor would have saved, less the work spent on one.
@@ -155,10 +157,17 @@ impl DirectEngine {
         }
 
         self.has_checked_front = true;
-        let graph = system.storage().compressed().rows().lists();
-        if let Some(solve) = solve_work_with_wide_front(graph, size, iteration) {
+        let front_work = self.estimate_front(system);
+        if front_work > iteration {
+            let solve = FactorCost::least(size).solve + front_work;
             self.prediction = Some(FactorCost { solve, ..predicted });
         }
+    }
+
+    /// Returns the work of a substitution in the largest front. The first call takes O(nnz).
+    pub(crate) fn estimate_front(&mut self, system: &System) -> f64 {
+        let graph = system.storage().compressed().rows().lists();
+        *self.front_work.get_or_insert_with(|| front_solve_work(graph, system.size()))
     }
 
     pub(crate) fn spend_credit(&mut self, work: f64) {
