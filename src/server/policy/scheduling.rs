@@ -143,6 +143,11 @@ const MAX_INLINE_ENTRIES: u64 = 1 << 17;
 /// Maximum predicted entries for the requests of a quantum in the brief lane: about 0.5 ms.
 const MAX_BRIEF_ENTRIES: u64 = 1 << 18;
 
+/// Maximum entries of a system whose first updates are assumed to be cheap: a dozen iterations on it take
+/// [`MAX_INLINE_FLOPS`]. Otherwise the first updates of a thousand small sessions, as after a restart, would
+/// all wait behind the large ones.
+const MAX_UNMEASURED_ENTRIES: u64 = 1 << 14;
+
 /// Estimated cost of applying one edit to `A` or `b`, as an equivalent number of matrix entries
 /// touched.
 const ENTRIES_PER_EDIT: u64 = 1_000;
@@ -185,9 +190,10 @@ impl RunCostEstimator {
         self.is_measuring = edits > 0;
         let requested = probed.saturating_add(edits.saturating_mul(ENTRIES_PER_EDIT));
         let is_cheap = edits == 0 || self.mean_flops.is_some_and(|mean| mean <= MAX_INLINE_FLOPS);
-        if lane != Lane::Short || !is_cheap || requested > MAX_BRIEF_ENTRIES {
+        let seems_cheap = self.mean_flops.is_none() && entries <= MAX_UNMEASURED_ENTRIES;
+        if lane != Lane::Short || !(is_cheap || seems_cheap) || requested > MAX_BRIEF_ENTRIES {
             lane
-        } else if requested + entries <= MAX_INLINE_ENTRIES {
+        } else if is_cheap && requested + entries <= MAX_INLINE_ENTRIES {
             Lane::Inline
         } else {
             Lane::Brief
@@ -304,7 +310,12 @@ mod tests {
     fn runs_inline_only_when_recent_and_predicted_work_is_small() {
         let small = Workload::Requests { entries: 5_000, edits: 1, probed: 0 };
         let mut estimator = RunCostEstimator::default();
-        assert_eq!(estimator.lane(Lane::Short, small), Lane::Short, "no run has been recorded yet");
+        let medium = Workload::Requests { entries: 60_000, edits: 1, probed: 0 };
+        assert_eq!(
+            [medium, small].map(|workload| estimator.lane(Lane::Short, workload)),
+            [Lane::Short, Lane::Brief],
+            "no run has been recorded yet"
+        );
 
         estimator.record(40_000, true);
         assert_eq!(estimator.lane(Lane::Heavy, small), Lane::Heavy);
