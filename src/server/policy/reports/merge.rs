@@ -37,9 +37,10 @@ impl Reports {
         let now = report.received_at;
         let first_round = rules.time_to_live.map_or(MAX_FIRST_ROUND, |time| time / 2);
 
-        let others = self.other_inputs(report, rules).map(|id| (id.clone(), None));
-        let mut inputs = BTreeMap::from_iter(others);
-        inputs.extend(report.values().map(|(id, value)| (id, Some(value))));
+        let mut inputs = BTreeMap::from_iter(report.values().map(|(id, value)| (id, Some(value))));
+        for id in self.other_inputs(report, rules) {
+            inputs.entry(id.clone()).or_insert(None);
+        }
         let punctual_slots = self.punctual_slots(report, rules);
 
         let mut update = Update::default();

@@ -239,17 +239,14 @@ impl Reports {
     /// Sets the votes on an input, and returns the earlier ones.
     fn replace_votes(&mut self, id: InputId, new: Option<Votes>) -> Option<Votes> {
         let old = self.votes.get(&id);
-        let slots = |votes: Option<&Votes>| {
-            BTreeSet::from_iter(
-                votes.iter().flat_map(|votes| &votes.values).map(|stored| stored.slot),
-            )
-        };
-        let old_slots = slots(old);
-        let new_slots = slots(new.as_ref());
-        for &slot in old_slots.difference(&new_slots) {
+        let old_slots = old.map(Votes::sorted_slots).unwrap_or_default();
+        let new_slots = new.as_ref().map(Votes::sorted_slots).unwrap_or_default();
+        for &slot in old_slots.iter().filter(|slot| new_slots.binary_search(slot).is_err()) {
             self.by_slot.remove(&(slot, id.clone()));
         }
-        self.by_slot.extend(new_slots.difference(&old_slots).map(|&slot| (slot, id.clone())));
+        for &slot in new_slots.iter().filter(|slot| old_slots.binary_search(slot).is_err()) {
+            self.by_slot.insert((slot, id.clone()));
+        }
 
         self.name_bytes += id.name_bytes() * (new_slots.len() + usize::from(new.is_some()));
         self.name_bytes -= id.name_bytes() * (old_slots.len() + usize::from(old.is_some()));

@@ -100,6 +100,12 @@ impl Votes {
         self.values.iter().find(|stored| stored.slot == slot)
     }
 
+    pub(super) fn sorted_slots(&self) -> Vec<u16> {
+        let mut slots = Vec::from_iter(self.values.iter().map(|stored| stored.slot));
+        slots.sort_unstable();
+        slots
+    }
+
     pub(super) fn is_doubtful(&self) -> bool {
         self.decision.is_some_and(|decision| decision.is_doubtful)
     }

@@ -48,7 +48,11 @@ impl XPartial {
     pub fn select(&self, indices: &[u32]) -> Self {
         let labels = indices.iter().filter_map(|&index| self.label_entry(index).cloned()).collect();
         let entries = indices.iter().filter_map(|&index| Some((index, self.value(index)?)));
-        let (indices, values) = entries.unzip();
+        // Nearly every entry of a dense change has a value.
+        let expected = if self.dense.is_some() { indices.len() } else { 0 };
+        let mut columns = (Vec::with_capacity(expected), Vec::with_capacity(expected));
+        columns.extend(entries);
+        let (indices, values) = columns;
         Self { indices, values, labels, largest: None, dense: None, ..*self }
     }
 
