@@ -1,166 +1,184 @@
-"""Measures the capacity of one node, compares the simulator's predictions with it, and predicts larger clusters."""
+"""Fits the simulator's costs to this machine, compares the simulator with the load test, and predicts larger clusters.
+
+`compare` and `predict` use the stored results of `fit`, and `compare` also those of standalone.py.
+"""
 
 import argparse
-import copy
-import re
-import shlex
-import subprocess
-import tempfile
-from dataclasses import dataclass
-from pathlib import Path
-
-import yaml
+import math
+from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
 
 import common
+import cost_fit
 import load_profile
+import standalone
+from common import table
+from cost_fit import CORES
+from load_profile import SCALES, UPDATES, Json, bold_if, latency_cell, meets_slas
+from simulated_load import FULL_RATE, Costs, Load, simulate
 
-SCENARIO = common.ROOT / "scenarios/capacity/full_load.yaml"
-UPDATES = "Cost propagation"
-# The active users among every 100.
-ACTIVE = 60
-# The heavy users among every 100 in the shipped scenario.
-SHIPPED_HEAVY = 10
-# The updates per second of the full load.
-FULL_RATE = 5_000
-# The simulator's default.
-PICOSECONDS_PER_NONZERO = 1_700
-
-
-@dataclass(frozen=True)
-class Load:
-    """What each node is offered."""
-
-    # The fraction of the full rates.
-    scale: float
-    # The heavy users among every 100.
-    heavy: int = SHIPPED_HEAVY
-    # The fraction of 1,000 sessions.
-    users: float = 1
-
-
-STANDALONE_SCALES = 0.25, 0.5, 0.75, 1, 1.25, 1.5
-
-COMPARISONS = [Load(scale) for scale in (0.4, 0.6, 0.8, 1, 1.25)]
-COMPARISONS += [Load(scale, heavy=30) for scale in (0.3, 0.45, 0.6, 0.75, 0.9)]
+# The search for the largest load within the SLAs stays in this range.
+MIN_SCALE = 1 / 16
+MAX_SCALE = 4
+# It ends when a load that meets them and one that misses them are within this factor: after two bisections.
+RESOLUTION = 1.2
+# The aim for the factor between the simulated and the measured largest load.
+AIM = 1.5
+SIMULATED_SECONDS = 10
 
 # The nodes, the cores of each, and the load of each.
-PREDICTIONS = [(1, 8, Load(scale)) for scale in (1, 1.5, 2)]
-PREDICTIONS += [(4, 2, Load(scale / 4, users=1 / 4)) for scale in (1, 1.5, 2)]
-PREDICTIONS += [(10, 8, Load(scale)) for scale in (0.1, 0.3, 0.4)]
+PREDICTIONS = [(1, 8, Load(scale)) for scale in (1, 2)]
+PREDICTIONS += [(4, 2, Load(scale / 4, users=1 / 4)) for scale in (0.5, 1)]
+RESOURCES = "cores", "event loops", "store thread", "shared store"
+
+Runs = dict[float, Json]
+"""The result of a measurement or a simulation at each scale of the load."""
 
 
-def scenario(nodes: int, cores: int, load: Load, cost_factor: float = 1) -> dict:
-    """Returns the shipped scenario with other rates and users, and with one copy of them for each node."""
-    shipped = yaml.safe_load(SCENARIO.read_text())
-    # The size of each group of users, relative to the shipped scenario.
-    shares = {"heavy": load.heavy / SHIPPED_HEAVY, "light": (ACTIVE - load.heavy) / (ACTIVE - SHIPPED_HEAVY), "idle": 1}
-    sessions = []
-    storms = []
+def bracket(runs: Runs) -> tuple[float, float]:
+    """Returns the largest load below every miss of an SLA, or 0, and the smallest load with a miss, or infinity."""
+    missed = min((scale for scale, run in runs.items() if not meets_slas(run["client"])), default=math.inf)
+    return max((scale for scale in runs if scale < missed), default=0), missed
 
-    for node in range(nodes):
-        for session in copy.deepcopy(shipped["sessions"]):
-            name = session["name"]
-            factor = load.scale if name == "solve" else shares[name] * load.users
-            users = round(factor * session["users"])
-            if users > 0:
-                sessions.append(session | {"name": f"{name}_{node}", "node": node, "users": users})
 
-        for storm in shipped["faults"]:
-            name = storm["session"]
-            factor = 1 if name == "idle" else shares[name] * load.scale
-            rates = {field: round(factor * storm[field]) for field in ("rate", "verifications") if field in storm}
-            if factor > 0:
-                storms.append(storm | rates | {"session": f"{name}_{node}", "node": node})
+def search(known: Runs, run: Callable[[float], Json]) -> Runs:
+    """Adds runs until they bracket the largest load within the SLAs, or reach an end of the range."""
+    runs = dict(known)
+    while True:
+        met, missed = bracket(runs)
+        if missed <= max(RESOLUTION * met, MIN_SCALE) or met >= MAX_SCALE:
+            return runs
+        if met == 0:
+            scale = missed / 2
+        elif missed == math.inf:
+            scale = 2 * met
+        else:
+            scale = round(math.sqrt(met * missed), 3)
+        runs[scale] = run(scale)
 
-    costs = {
-        "picoseconds_per_nonzero": round(cost_factor * PICOSECONDS_PER_NONZERO),
-        "cpu_costs": {"factor": cost_factor},
+
+def median_run(runs: list[Json]) -> Json:
+    """Returns the middle run. It meets the SLAs if most runs do."""
+
+    def rank(run: Json) -> tuple[bool, float]:
+        return meets_slas(run["client"]), float(run["client"][UPDATES]["within"].removesuffix("%"))
+
+    return sorted(runs, key=rank)[(len(runs) - 1) // 2]
+
+
+def with_generator(fit: Json) -> Costs:
+    """Adds the load generator's CPU time to the store thread, which also takes cores but not the event loop."""
+    costs: Costs = fit["costs"]
+    return costs | {"store_write": costs["store_write"] + fit["generator_us"]}
+
+
+def compare(command: str, fit: Json, one_node: Json) -> Json:
+    def simulate_at(scale: float) -> Json:
+        run = simulate(1, CORES, Load(scale, seconds=SIMULATED_SECONDS), with_generator(fit))
+        generator = 1e-6 * fit["generator_us"] * FULL_RATE * scale
+        return run | {"cores": CORES * run["utilization"]["cores"] / 100 - generator}
+
+    def rows(runs: Runs) -> list[Json]:
+        return [{"scale": scale, "client": run["client"], "cores": run["cores"]} for scale, run in runs.items()]
+
+    stored = {scale: median_run(standalone.runs_at(one_node, scale)) for scale in SCALES.values()}
+    measured = search(stored, lambda scale: standalone.measure(command, scale))
+    with ThreadPoolExecutor(CORES) as pool:
+        # The longest simulation starts first.
+        scales = sorted(measured, reverse=True)
+        simulated = dict(zip(scales, pool.map(simulate_at, scales)))
+
+    return {
+        "sync_us": [run["sync_us"] for run in measured.values()],
+        "measured": rows(measured),
+        "simulated": rows(search(simulated, simulate_at)),
     }
-    return shipped | {
-        "nodes": nodes,
-        "node": shipped["node"] | {"cores": cores} | costs,
-        "sessions": sessions,
-        "faults": storms,
-    }
 
 
-def simulate(nodes: int, cores: int, load: Load, cost_factor: float = 1) -> tuple[dict, dict[str, int]]:
-    """Returns the clients' latency of updates, and the utilization of each resource in percent."""
-    with tempfile.TemporaryDirectory() as folder:
-        (Path(folder) / "load.yaml").write_text(yaml.safe_dump(scenario(nodes, cores, load, cost_factor)))
-        command = [common.SERVER, "simulate", "load.yaml", "--trace", "trace.txt", "--histograms", "load.hlog"]
-        run = subprocess.run(command, cwd=folder, capture_output=True, text=True, check=False)
-    if run.returncode != 0:
-        raise RuntimeError(run.stderr)
+def comparison_summary(measured: Runs, simulated: Runs) -> str:
+    def describe(scale: float) -> str:
+        if scale == 0:
+            return f"below {MIN_SCALE:g}"
+        return f"at least {scale:g}" if scale >= MAX_SCALE else f"{scale:g}"
 
-    client_table, _ = run.stderr.split("Inside the servers")
-    shares = re.findall(r"(cores|event loops|store thread|shared store) (\d+) %", run.stderr)
-    return load_profile.parse_latencies(client_table)[UPDATES], {name: int(share) for name, share in shares}
+    real, _ = bracket(measured)
+    predicted, _ = bracket(simulated)
+    loads = f"The largest load within the SLAs is {describe(predicted)} simulated, and {describe(real)} measured."
+    if not all(0 < scale < MAX_SCALE for scale in (real, predicted)):
+        return f"{loads} **Their ratio is unknown, which misses the aim of a factor of {AIM}.**"
 
-
-def measure(command: str, load: Load, flags: str) -> dict:
-    arguments = f"load {flags} --ramp-up 8 --heavy {load.heavy} --scale {load.scale}"
-    output = subprocess.check_output(shlex.split(f"{command} {arguments}"), env=common.ORIGINAL_ENVIRONMENT, text=True)
-    return load_profile.parse(output)
+    ratio = predicted / real
+    is_missed = max(ratio, 1 / ratio) > AIM
+    verdict = f"Simulated over measured: {ratio:.2f}, which {'misses' if is_missed else 'meets'} the aim"
+    return f"{loads} {bold_if(is_missed, f'{verdict} of a factor of {AIM}.')}"
 
 
-def percentiles_cell(percentiles: str) -> str:
-    """Formats the load test's `401.44µs, p99 1.33ms` as `401 µs / 1.33 ms`."""
-    return " / ".join(f"{float(number):.3g} {unit}" for number, unit in re.findall(r"([\d.]+)([µm]?s)", percentiles))
-
-
-def standalone(command: str) -> str:
+def comparison_markdown(results: Json) -> str:
+    measured, simulated = ({run["scale"]: run for run in results[side]} for side in ("measured", "simulated"))
     rows = []
-    for scale in STANDALONE_SCALES:
-        real = measure(command, Load(scale), "--standalone --seconds 30")
-        latency = load_profile.latency_cell(real["client"][UPDATES])
-        by_class = (percentiles_cell(real["solved"][name]) for name in ("light", "heavy"))
-        rate = FULL_RATE * scale
-        cores = f"{real['cores']:.2f}", f"{round(rate / real['cores'], -2):,.0f}"
-        rows.append([f"{scale}", f"{rate:,.0f}", latency, *by_class, f"{real['failed']:,}", *cores])
+    for scale in sorted(measured | simulated):
+        runs = measured.get(scale), simulated.get(scale)
+        latencies = [latency_cell(run["client"][UPDATES]) if run else "–" for run in runs]
+        verdicts = [("met" if meets_slas(run["client"]) else "**missed**") if run else "–" for run in runs]
+        cores = [f"{run['cores']:.2f}" if run else "–" for run in runs]
+        rows.append([f"{scale:g}", f"{FULL_RATE * scale:,.0f}", *latencies, " / ".join(verdicts), " / ".join(cores)])
 
-    columns = ["load", "updates/s", "all sessions", "light", "heavy", "failed", "cores used", "updates/s per core used"]
-    return common.table(columns, rows)
+    columns = ["load", "updates/s", "measured", "simulated", "SLAs, measured / simulated", "cores used"]
+    return f"{table(columns, rows)}\n\n{comparison_summary(measured, simulated)}"
 
 
-def compare(command: str, cost_factor: float) -> str:
+def predict(fit: Json) -> Json:
+    def row(prediction: tuple[int, int, Load]) -> Json:
+        nodes, cores, load = prediction
+        cluster = {"nodes": nodes, "cores": cores, "scale": load.scale * nodes}
+        return cluster | simulate(nodes, cores, load, fit["costs"])
+
+    with ThreadPoolExecutor(CORES) as pool:
+        return {"rows": list(pool.map(row, PREDICTIONS))}
+
+
+def prediction_markdown(results: Json) -> str:
     rows = []
-    for load in COMPARISONS:
-        real = measure(command, load, "--nodes 1 --seconds 20")
-        latency, shares = simulate(nodes=1, cores=2, load=load, cost_factor=cost_factor)
-        latencies = map(load_profile.latency_cell, (real["client"][UPDATES], latency))
-        cores = f"{real['cores']:.2f}", f"{2 * shares['cores'] / 100:.2f}"
-        rows.append([f"{10 * load.heavy}", f"{load.scale}", *latencies, *cores])
-
-    columns = ["heavy sessions", "load", "measured", "simulated", "cores, measured", "cores, simulated"]
-    return common.table(columns, rows)
+    for row in results["rows"]:
+        cluster = f"{row['nodes']} × {row['cores']}", f"{row['scale']:g}", f"{FULL_RATE * row['scale']:,.0f}"
+        used = (f"{row['utilization'][name]}%" if name in row["utilization"] else "–" for name in RESOURCES)
+        rows.append([*cluster, latency_cell(row["client"][UPDATES]), *used])
+    return table(["nodes × cores", "load", "updates/s", "simulated", *RESOURCES], rows)
 
 
-def predict() -> str:
-    resources = ["cores", "event loops", "store thread", "shared store"]
-    rows = []
-    for nodes, cores, load in PREDICTIONS:
-        latency, shares = simulate(nodes, cores, load)
-        cluster = f"{nodes} × {cores}", f"{round(1000 * load.users * nodes):,}", f"{load.scale * nodes:g}"
-        used = (f"{shares[name]}%" if name in shares else "–" for name in resources)
-        rows.append([*cluster, load_profile.latency_cell(latency), *used])
+TABLES = {"fit": cost_fit.markdown, "compare": comparison_markdown, "predict": prediction_markdown}
+STORED_AS = {"fit": "simulator_costs", "compare": "simulator_comparison", "predict": "simulator_prediction"}
 
-    return common.table(["nodes × cores", "sessions", "load", "simulated", *resources], rows)
+
+def stored_part(part: str, script: str) -> Json:
+    results: dict[str, Json] = common.read_results(common.RESULTS)
+    if part not in results:
+        raise SystemExit(f"benches/results.json has no part `{part}`; run `python benches/{script} --store`")
+    return results[part]
+
+
+def run(part: str, command: str) -> Json:
+    cost_fit.use_two_cores()
+    if part == "fit":
+        return cost_fit.run(command)
+
+    fit = stored_part(STORED_AS["fit"], "capacity.py fit")
+    if part == "compare":
+        return compare(command, fit, stored_part("standalone", "standalone.py"))
+    return predict(fit)
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("part", choices=TABLES)
+    load_profile.add_options(parser)
+    arguments = parser.parse_args()
+
+    results = run(arguments.part, arguments.server_bench)
+    print(TABLES[arguments.part](results))
+    if arguments.store:
+        common.store(STORED_AS[arguments.part], results)
 
 
 if __name__ == "__main__":
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("part", choices=["standalone", "compare", "predict"])
-    parser.add_argument("--server-bench", default=load_profile.COMMAND, metavar="COMMAND", help="default: %(default)s")
-    parser.add_argument(
-        "--cost-factor", type=float, default=1, help="for `compare`: this machine's CPU time over the default costs"
-    )
-    arguments = parser.parse_args()
-
-    match arguments.part:
-        case "standalone":
-            print(standalone(arguments.server_bench))
-        case "compare":
-            print(compare(arguments.server_bench, arguments.cost_factor))
-        case "predict":
-            print(predict())
+    main()

@@ -203,12 +203,22 @@ def write_results(path: Path, results: dict) -> None:
     path.write_text(json.dumps(rounded, indent=1, ensure_ascii=False) + "\n")
 
 
+def describe_processor() -> str:
+    """Returns the processor's name, family and model. A virtual machine can give several generations one name."""
+    fields = dict(re.findall(r"^(.+?)\s*: (.*)", Path("/proc/cpuinfo").read_text(), re.MULTILINE))
+    return f"{fields['model name']} (family {fields['cpu family']}, model {fields['model']})"
+
+
 def describe_run() -> dict:
+    # The location of a prebuilt server benchmark is of no use on another machine.
+    parser = argparse.ArgumentParser(add_help=False, allow_abbrev=False)
+    parser.add_argument("--server-bench")
+    _, arguments = parser.parse_known_args()
     return {
-        "command": shlex.join(["python", f"benches/{Path(sys.argv[0]).name}", *sys.argv[1:]]),
+        "command": shlex.join(["python", f"benches/{Path(sys.argv[0]).name}", *arguments]),
         "date": datetime.now(timezone.utc).date().isoformat(),
-        "cpu": re.search(r"model name\s*: (.*)", Path("/proc/cpuinfo").read_text())[1],
-        "cores": os.cpu_count(),
+        "cpu": describe_processor(),
+        "cores": len(os.sched_getaffinity(0)),
     }
 
 

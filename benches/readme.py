@@ -5,6 +5,9 @@ from statistics import geometric_mean
 from common import ROOT, fastest, speedup, table
 
 PATH = ROOT / "README.md"
+# The load test's row that counts edited entries, and the entries that one update edits.
+MATRIX_UPDATES = "matrix updates per second"
+ENTRIES_PER_UPDATE = 10
 
 
 def ratio(value: float) -> str:
@@ -60,16 +63,16 @@ def updates(results: dict) -> str:
 
 
 def latencies(results: dict) -> str:
-    loads = [results["server"]["loads"][name] for name in ("a tenth", "full load")]
+    loads = [results["server"]["loads"][name] for name in ("a quarter", "full load")]
     rows = []
     for name in loads[0]["servers"]:
         side = "client" if name in loads[0]["client"] else "servers"
-        measured = [load[side][name] for load in loads]
+        measured = [load[side].get(name) for load in loads]
         label = name.lower() + ("" if side == "client" else ", inside the server only")
         rows.append([label, objectives(measured[0]), *map(latency_cell, measured)])
 
-    rates = [int(load["throughput"]["matrix updates per second"]["offered"]) for load in loads]
-    columns = (f"at {rate:,} matrix updates/s" for rate in rates)
+    rates = [int(load["throughput"][MATRIX_UPDATES]["offered"]) for load in loads]
+    columns = (f"at {rate // ENTRIES_PER_UPDATE:,} updates/s" for rate in rates)
     latency_table = table(["latency as the client sees it", "target: median; SLA; maximum", *columns], rows)
     return f"{latency_table}\n\n{throughput(loads[-1])}"
 
@@ -85,16 +88,26 @@ def judged(figure: str, verdict: str) -> str:
     return f"{figure} (too few samples)" if verdict.endswith("not enough samples") else figure
 
 
-def latency_cell(row: dict) -> str:
+def latency_cell(row: dict | None) -> str:
+    if not row:
+        return "**none completed, missed**"
     figures = {"target": row["median"], "sla": row["within"].replace(" ", ""), "maximum": row["slowest"]}
     return "; ".join(judged(figure, row[objective]) for objective, figure in figures.items())
 
 
+def throughput_label(name: str) -> str:
+    if name == MATRIX_UPDATES:
+        return "edited entries of `A` per second (the specification's matrix updates)"
+    return name
+
+
 def throughput(load: dict) -> str:
-    figures = [
-        judged(f"{name} {row['achieved']:,} (target {row['target']:,})", "met" if row["met"] else "MISSED")
-        for name, row in load["throughput"].items()
-    ]
+    figures = []
+    for name, row in load["throughput"].items():
+        figure = f"{throughput_label(name)} {row['achieved']:,} (target {row['target']:,})"
+        if name == MATRIX_UPDATES:
+            figure += f", in {row['achieved'] / ENTRIES_PER_UPDATE:,.0f} updates per second"
+        figures.append(judged(figure, "met" if row["met"] else "MISSED"))
     *offered, bandwidth = figures
     return f"The higher load offers the throughput targets. Achieved: {'; '.join(offered)}. Separately: {bandwidth}."
 

@@ -2,7 +2,8 @@
 
 Each part stores its raw results in benches/results.json as soon as it ends. With --quick, --compare or
 --save, the repository is left unchanged. The benchmark page lists the requirements. matrices.py,
-large.py, inverse.py and c_library.py need other inputs or tools, and store their own parts.
+large.py, inverse.py and c_library.py need other inputs or tools, and store their own parts. So do
+beside_homemade.py, standalone.py and capacity.py, which need an idle machine for half an hour.
 """
 
 import argparse
@@ -15,11 +16,14 @@ from importlib.metadata import version
 
 # Each of these imports `common` first, which limits the threads of NumPy.
 import applications
+import beside_homemade
 import c_library
+import capacity
 import chart
 import cold
 import common
 import example
+import interfaces
 import inverse
 import large
 import load_profile
@@ -30,6 +34,7 @@ import newton
 import pagerank
 import programs
 import readme
+import standalone
 from common import RESULTS, ROOT
 from peers.in_process import library_versions
 
@@ -44,14 +49,21 @@ PACKAGES = {
     "lightsim2grid": "lightsim2grid",
 }
 QUICK_PARTS = {"applications": applications, "cold": cold, "loop": loop}
-SERVER_PARTS = {"what_if": n1, "newton": newton, "server": load_profile}
+SERVER_PARTS = {"what_if": n1, "newton": newton, "interfaces": interfaces, "server": load_profile}
 DEFAULT_PARTS = {"example": example, "programs": programs} | QUICK_PARTS | {"pagerank": pagerank} | SERVER_PARTS
 PARTS = DEFAULT_PARTS | {"matrices": matrices, "large": large, "inverse": inverse, "c": c_library}
-PAGE_PARTS = {name: part for name, part in PARTS.items() if part is not example}
+TABLES = (
+    {name: part.markdown for name, part in PARTS.items() if part is not example}
+    | {part.stored_as: part.markdown for part in beside_homemade.PARTS.values()}
+    | {"standalone": standalone.markdown}
+    | {capacity.STORED_AS[name]: markdown for name, markdown in capacity.TABLES.items()}
+)
+"""The function that formats each part of the page."""
 CHANGES = dict.fromkeys(["programs", *QUICK_PARTS, "what_if"], common.changes) | {
     "matrices": matrices.changes,
     "large": large.changes,
     "newton": newton.changes,
+    "interfaces": interfaces.changes,
     "server": load_profile.changes,
 }
 """The parts that --compare compares. The others are printed as they are."""
@@ -87,10 +99,24 @@ def describe(setup: dict) -> str:
     return f"{common.table(['parts', 'command', 'date', 'machine'], rows)}\n\nVersions: {versions}."
 
 
+def describe_machine(run: dict, sync_times: list[float]) -> str:
+    extremes = dict.fromkeys(f"{microseconds / 1e3:.2f}" for microseconds in (min(sync_times), max(sync_times)))
+    return f"Measured on {run['cores']} cores of {run['cpu']}. The disk's median sync took {' to '.join(extremes)} ms."
+
+
+def page_sections(results: dict) -> dict[str, str]:
+    """Returns the text of each stored part. One that depends on the disk begins with its machine."""
+    sections = {"setup": describe(results["setup"])}
+    for name in filter(results.get, TABLES):
+        sections[name] = TABLES[name](results[name])
+        if sync_times := results[name].get("sync_us"):
+            sections[name] = f"{describe_machine(results['setup']['runs'][name], sync_times)}\n\n{sections[name]}"
+    return sections
+
+
 def redraw() -> None:
     results = common.read_results(RESULTS)
-    sections = {name: part.markdown(results[name]) for name, part in PAGE_PARTS.items()}
-    PAGE.write_text(common.fill(PAGE.read_text(), sections | {"setup": describe(results["setup"])}))
+    PAGE.write_text(common.fill(PAGE.read_text(), page_sections(results)))
     readme.PATH.write_text(common.fill(readme.PATH.read_text(), readme.sections(results)))
     CHART.write_text(chart.svg(results))
 

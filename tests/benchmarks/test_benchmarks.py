@@ -272,4 +272,5 @@ def test_the_page_shows_the_stored_results_of_every_row() -> None:
     page = report.PAGE.read_text()
     rows = {"applications": applications.WORKLOADS, "cold": cold.SYSTEMS, "loop": loop.TASKS}
     assert {part: list(results[part]) for part in rows} == {part: list(names) for part, names in rows.items()}
-    assert all(module.markdown(results[part]) in page for part, module in report.PAGE_PARTS.items())
+    assert report.TABLES.keys() - results.keys() == set()
+    assert page == common.fill(page, report.page_sections(results)), "run `python benches/report.py --redraw`"

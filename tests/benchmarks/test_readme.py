@@ -31,7 +31,7 @@ def test_scenario_excerpt_is_from_the_file_that_is_run() -> None:
 
 
 def test_every_missed_latency_objective_is_marked() -> None:
-    loads = [RESULTS["server"]["loads"][name] for name in ("a tenth", "full load")]
+    loads = [RESULTS["server"]["loads"][name] for name in ("a quarter", "full load")]
     rows = [row for load in loads for row in (load["servers"] | load["client"]).values()]
     assert readme.latencies(RESULTS).count("missed") >= str(rows).count("MISSED") > 0
 
