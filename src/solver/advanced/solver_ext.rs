@@ -106,8 +106,8 @@ pub trait SolverExt: Sized {
     /// for a live solve.
     fn go_live(&mut self) -> Result<(), Error>;
 
-    /// Builds the copies of `A` that the first update would build, if the system is solved. They change no
-    /// result. O(nnz).
+    /// Builds the copies of `A`, and the estimate of its factor, that the first updates would need, if the system is
+    /// solved. O(nnz).
     fn prepare_for_updates(&mut self);
 
     /// Frees the memory that is needed only for further solving. The solver can still be read, but
