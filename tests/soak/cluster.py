@@ -248,4 +248,5 @@ class Cluster:
         """Returns the gauges and Redis keys that show a session or a subscriber."""
         metrics = "".join(eventually("metrics", lambda node=node: node.get("/metrics")) for node in self.nodes)
         gauges = re.findall(r"^weir_(?:sessions\{.*\}|session_memory_bytes|subscribers) [1-9].*", metrics, re.M)
-        return gauges + [key for key in self.key_sizes() if not re.match("weir:(format|{nodes}|run:|wait)", key)]
+        keys_of_the_cluster = "weir:(format|feed-followers-known|{nodes}|run:|wait)"
+        return gauges + [key for key in self.key_sizes() if not re.match(keys_of_the_cluster, key)]
